@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from libcloud.common.google import GoogleBaseError
 from libcloud.compute.drivers.digitalocean import DigitalOcean_v2_NodeDriver
 from libcloud.compute.drivers.openstack import OpenStack_2_NodeDriver
 from libcloud.compute.providers import get_driver
@@ -191,7 +192,7 @@ async def test_a_machine_that_is_never_listed_is_removed_and_no_other_is_made(
     tries = await asyncio.gather(*(plugin.provision(spec(str(n))) for n in range(3)), return_exceptions=True)
     assert [type(error) for error in tries] == [RejectedError] * 3
     assert "check that the credentials cover London Loft" in str(tries[0])
-    assert (cloud.nodes, cloud.most) == ([], 1)
+    assert (cloud.nodes, cloud.calls["create"]) == ([], 1)
     assert await ids(plugin) == []
 
 
@@ -335,6 +336,7 @@ async def test_every_fault_of_the_properties_is_told(
         ("running", {}, Life.RUNNING),
         ("pending", {}, Life.PENDING),
         ("stopped", {}, Life.STOPPED),
+        ("stopped", {"status": "TERMINATED"}, Life.STOPPED),
         ("error", {}, Life.DEAD),
         ("unknown", {}, Life.UNKNOWN),
         ("unknown", {"status": "shutting-down"}, None),
@@ -417,3 +419,30 @@ async def test_an_account_is_opened_by_libclouds_name(clock: HandClock) -> None:
         await opened.nodes()
     with pytest.raises(NotFoundError, match="no provider nimbus; there are azure_arm, digitalocean"):
         open_accounts({"nimbus": {"key": "k"}}, clock)
+
+
+async def test_an_unlisted_machine_is_not_doubled_after_an_outage(
+    plugin: CloudInstances, cloud: Cloud, clock: HandClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def outage(seconds: float) -> None:
+        cloud.away = True
+
+    cloud.unseen = 10_000
+    monkeypatch.setattr(clock, "sleep", outage)
+    with pytest.raises(UnavailableError):
+        await plugin.provision(spec("one"))
+    cloud.away = False
+    clock.now_s += 2 * LAG_S
+    [made] = await ids(plugin)
+    await plugin.destroy(made)
+    assert cloud.nodes == []
+
+
+@pytest.mark.parametrize("words", ["Rate Limit Exceeded", "userRateLimitExceeded", "RATE_LIMIT_EXCEEDED"])
+async def test_googles_403_is_waited_out(cloud: Cloud, clock: HandClock, words: str) -> None:
+    def throttled(driver: object) -> None:
+        raise GoogleBaseError({"message": words}, 403, None)
+
+    with pytest.raises(UnavailableError):
+        await cloud.account(clock).call("list the machines", throttled)
+    assert len(clock.slept) == TRIES_MAX - 1

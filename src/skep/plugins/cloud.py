@@ -5,6 +5,7 @@ A machine is known by its tags alone: there is no file, and no state, that a hos
 
 import asyncio
 import hashlib
+import math
 import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -33,6 +34,8 @@ LOOKS, LOOK_PAUSE_S = 4, 5.0
 """How often, and how far apart, is looked for a machine whose creation was not answered."""
 LISTED_WITHIN_S = 120.0
 """The first machine of a place has to be listed by then. Clouds list a new machine within seconds."""
+UNLISTED_S = 3600.0
+"""No machine is made for so long in a place whose first machine was never listed."""
 
 _Text = Annotated[str, StringConstraints(min_length=1)]
 
@@ -89,6 +92,8 @@ class CloudInstances:
         """Of machines that somebody makes, or waits to make: one at a time asks for a name."""
         self._listable: set[_Place] = set()
         """Places whose machines have been seen in a listing."""
+        self._unlisted: dict[_Place, tuple[float, str]] = {}
+        """Until when, and why, a place is refused."""
         self._trying: dict[_Place, asyncio.Lock] = {}
 
     async def validate(self, properties: RawJson) -> None:
@@ -111,33 +116,50 @@ class CloudInstances:
         """Make the first machine of a place alone, and more only once it was listed: one that no listing has would be
         made again for ever, and never removed."""
         place = account.provider, wanted.properties.location
-        if place in self._listable:
-            return await self._make(account, wanted, name, spec)
         async with self._trying.setdefault(place, asyncio.Lock()):
-            instance = await self._make(account, wanted, name, spec)
             if place not in self._listable:
-                await self._check_listed(account, instance, wanted.properties.location)
+                until_s, reason = self._unlisted.get(place, (0.0, ""))
+                if self._clock.monotonic_s() < until_s:
+                    raise RejectedError(reason)
+                instance = await self._make(account, wanted, name, spec)
+                await self._check_listed(account, instance, place)
                 self._listable.add(place)
-            return instance
+                return instance
+        return await self._make(account, wanted, name, spec)
 
-    async def _check_listed(self, account: Account, instance: str, location: str) -> None:
-        """RejectedError when no listing has the machine: then it is removed again."""
+    async def _check_listed(self, account: Account, instance: str, place: _Place) -> None:
+        """RejectedError when no listing has the machine: then it is removed again.
+
+        If listing or removal fails, the machine stays on the books, so that it is not made a second time.
+        """
+        news = self._news.get(instance)
+        if news is None or news.machine is None:  # a listing has shown it
+            return
+        self._news[instance] = replace(news, until_s=math.inf)
         deadline_s = self._clock.monotonic_s() + LISTED_WITHIN_S
         while True:
             nodes = await account.nodes()
-            if any(machine.id == instance for node in nodes if (machine := _machine(account, node)) is not None):
+            if any(_id(account, node) == instance and MACHINE_TAG in account.dialect.tags(node) for node in nodes):
+                self._shorten(instance)
                 return
             if self._clock.monotonic_s() >= deadline_s:
                 break
             await self._clock.sleep(LOOK_PAUSE_S)
-        news = self._news.pop(instance, None)
-        if news is not None and news.machine is not None:
-            node = news.machine.node
-            await account.call(f"remove machine {instance}", lambda driver: driver.destroy_node(node))
-        raise RejectedError(
+        made = news.machine.node
+        await account.call(f"remove machine {instance}", lambda driver: driver.destroy_node(made))
+        self._news.pop(instance, None)
+        reason = (
             f"machine {instance} was made and removed again: {account.provider} does not list it with its tags, so it "
-            f"could not be found later; check that the credentials cover {location or 'its location'}"
+            f"could not be found later; check that the credentials cover {place[1] or 'its location'}. No machine is "
+            "made there for an hour, or until the plugin is restarted"
         )
+        self._unlisted[place] = self._clock.monotonic_s() + UNLISTED_S, reason
+        raise RejectedError(reason)
+
+    def _shorten(self, instance: str) -> None:
+        """A listing has shown the machine: after the usual lag, listings decide whether it exists."""
+        if (news := self._news.get(instance)) is not None:
+            self._news[instance] = replace(news, until_s=min(news.until_s, self._clock.monotonic_s() + LAG_S))
 
     async def _make(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
         properties = wanted.properties
@@ -192,6 +214,8 @@ class CloudInstances:
         nodes = await account.nodes()
         listed = {m.id: m for node in nodes if (m := _machine(account, node)) is not None}
         ended = {_id(account, node) for node in nodes if _is_ending(node)}
+        for id in listed.keys() | ended:
+            self._shorten(id)
         now_s = self._clock.monotonic_s()
         self._news = {
             id: replace(news, machine=None) if id in ended else news
@@ -260,7 +284,8 @@ def _id(account: Account, node: Node) -> str:
     return f"{account.provider}:{node.id}"
 
 
-_LEAVING = frozenset({"shutting-down", "terminated", "deleting", "deleted"})
+_LEAVING = frozenset({"shutting-down", "deleting", "deleted"})
+"""The clouds' own words. Google's TERMINATED is a stopped machine, which keeps its disk."""
 _LIVES = {
     "running": Life.RUNNING,
     "normal": Life.RUNNING,

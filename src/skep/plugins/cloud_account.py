@@ -43,7 +43,7 @@ _DEFAULTS: Mapping[str, Mapping[str, str]] = {"openstack": {"api_version": "2.2"
 _SECRET = re.compile("key|secret|password|token")
 SECRET_CHARS_MIN = 6
 """What is shorter is no secret, and part of ordinary words."""
-_THROTTLED = ("RequestLimitExceeded", "Throttling", "TooManyRequests", "rate limit")
+_THROTTLED = re.compile("RequestLimitExceeded|Throttling|TooManyRequests|rate[ _]?limit", re.IGNORECASE)
 _TRY_LATER = frozenset({408, 500, 502, 503, 504})
 
 
@@ -222,4 +222,4 @@ def _code(error: Exception) -> int:
 
 def _is_throttled(error: Exception) -> bool:
     """The cloud did nothing because it was asked too much."""
-    return _code(error) == 429 or any(word in str(error) for word in _THROTTLED)
+    return _code(error) == 429 or _THROTTLED.search(str(error)) is not None
