@@ -16,7 +16,7 @@ VALUE_CHARS_MIN = 3
 HIDDEN = "[hidden]"
 
 _TOKEN = re.compile(r"SWMTKN-[\w.-]+")
-_SEPARATOR = re.compile(r"&&|\|\||;;|[;|](?=\s|$)|\s&(?=\s|$)")
+_SEPARATOR = re.compile(r"(?:&&|\|\||;;|[;|]|\s&)(?=\s|$)")
 """Between commands of a line, as people write them."""
 _BREAKS = re.compile(r"""[\s'"`=,;:()<>|&$\\{}]+""")
 """Characters at which a shell may cut a word, or that stand around it."""
@@ -24,13 +24,15 @@ _SPLITS = re.compile(r"[`$&;|()<>\\]")
 _PLAIN = re.compile(r"[^A-Za-z]*|-.*|\.{0,2}/(usr|etc|var|bin|sbin|lib|opt|root|home|tmp|run|mnt|srv|dev|proc|sys)\b.*")
 """Numbers and addresses, options, and paths of a usual system: an error is of no use without them."""
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|cred|auth|bearer", re.IGNORECASE)
+_COMPLAINT = re.compile(r"(?<!\S)\S+(?=: (?:(?:command )?not found|No such file|Permission denied|bad variable name))")
+"""The word that a shell could not run or open."""
 
 
 def redacted(text: str, scripts: Iterable[str] = (), secrets: Iterable[str] = ()) -> str:
     """The text without join tokens, without the secrets, and without lines, values and long words of the scripts."""
     hidden = {secret for secret in secrets if secret}
     for script in scripts:
-        hidden |= _parts(script)
+        hidden |= _parts(script) | _rewritten(script, text)
     for part in sorted(hidden, key=len, reverse=True):  # a line before the words in it
         text = _without(text, part)
     return _TOKEN.sub("SWMTKN-…", text)
@@ -58,6 +60,25 @@ def _parts(script: str) -> set[str]:
         | {w for w in long if not _PLAIN.fullmatch(w)}
         | values
     )
+
+
+def _rewritten(script: str, text: str) -> set[str]:
+    """Words in a shell's errors that come from a cut word. The shell drops quotes, backslashes and variables from
+    them, so the script does not hold them literally."""
+    words = _SEPARATOR.sub(" ", script).split()
+    cut = [word for word in words if _SPLITS.search(word)]
+    named = {word for word in _COMPLAINT.findall(text) if word not in words}
+    return {word for word in named if any(_is_subsequence(word, whole) for whole in cut if not _is_path(whole))}
+
+
+def _is_subsequence(part: str, whole: str) -> bool:
+    characters = iter(whole)
+    return all(character in characters for character in part)
+
+
+def _is_path(word: str) -> bool:
+    """Whether the word is a path, or a redirection to one."""
+    return word.lstrip("012<>").startswith("/")
 
 
 def _values(command: str) -> set[str]:
