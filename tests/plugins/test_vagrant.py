@@ -306,3 +306,14 @@ async def test_where_there_is_no_vagrant_it_is_said(folder: Path, clock: HandClo
     with pytest.raises(RejectedError, match="install Vagrant"):
         await plugin.provision(spec())
     assert await lives(plugin) == {}
+
+
+async def test_another_users_copy_of_a_vagrantfile_is_not_run(
+    plugin: VagrantInstances, vagrant: FakeVagrant, folder: Path
+) -> None:
+    name = left_by_infrakit(folder, vagrant)
+    copy = folder / f".{name}.Vagrantfile"
+    copy.write_text("system('true')")
+    os.chown(copy, 65534, 65534)
+    await plugin.destroy(name)
+    assert vagrant.removed_with() == removal_vagrantfile(["default"])

@@ -122,11 +122,12 @@ class Folders:
         """Write the machine's Vagrantfile anew, and remove plugins that Vagrant would load from its notes.
 
         Without a copy, as for machines that InfraKit or an earlier release made, the file names the machines in
-        Vagrant's notes and does nothing else.
+        Vagrant's notes and does nothing else. A copy that another user put there is ignored.
         """
         shutil.rmtree(notes / "plugins", ignore_errors=True)
         (notes / "plugins.json").unlink(missing_ok=True)
-        kept = _text(self._copy(name))
+        copy = self._copy(name)
+        kept = _text(copy) if _is_ours(copy) and not copy.is_symlink() else None
         noted = sorted(machine.parent.parent.name for machine in notes.glob("machines/*/*/id"))
         text = removal_vagrantfile(noted) if kept is None else kept
         file = self.path(name) / VAGRANTFILE
