@@ -126,6 +126,18 @@ async def test_nothing_is_taken_along_twice_or_without_machines(tmp_path: Path) 
     assert not now.exists()
     (before / "instance-1.tf.json").touch()
     now.mkdir()
+    (now / "instance-2.tf.json").touch()
     await TerraformFolder(now, SystemClock()).take_along(before)
-    assert files_in(now) == set()
-    assert len(files_in(before)) == 2
+    assert (len(files_in(now)), len(files_in(before))) == (1, 2)
+
+
+async def test_a_folder_made_by_hand_leaves_no_machine_behind(tmp_path: Path) -> None:
+    now = tmp_path / "now"
+    now.mkdir()
+    (tmp_path / "instance-1.tf.json").touch()
+    (now / "main.tf").touch()
+    with pytest.raises(RefusedError, match="is not empty"):
+        await TerraformFolder(now, SystemClock()).take_along(tmp_path)
+    (now / "main.tf").unlink()
+    await TerraformFolder(now, SystemClock()).take_along(tmp_path)
+    assert files_in(tmp_path) == {now / "instance-1.tf.json"}

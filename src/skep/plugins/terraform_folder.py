@@ -195,11 +195,17 @@ class TerraformFolder:
     async def take_along(self, before: Path) -> None:
         """Move this user's machines, state and configuration here from the folder that was the default before.
 
-        Does nothing where this folder exists already, or the other one has no machines of this user. An apply that
+        Does nothing where this folder has machines, or the other one has none of this user. An apply that
         still runs there is waited for. Files appear here all at once; only then are they removed there.
+        RefusedError if this folder holds other files: without the move, all machines would be made again.
         """
-        if self.path.exists() or not _has_machines(before):
+        if _has_machines(self.path) or not _has_machines(before):
             return
+        if self.path.is_dir() and any(self.path.iterdir()):
+            raise RefusedError(
+                f"the machines in {before} can't move to {self.path}, which is not empty: move its files away for one "
+                f"start, or leave the machines behind with --dir {self.path}"
+            )
         fresh = self.path.with_name(f".{self.path.name}.new")
         async with TerraformFolder(before, self._clock)._alone():
             entries = [entry for entry in os.scandir(before) if _is_ours(entry) and entry.name != self._own.name]
