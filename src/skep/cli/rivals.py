@@ -45,14 +45,16 @@ def rival(history: Sequence[Revision], generation: int, *, count: bool = False, 
     """Which newer generation took the place of this one, who made it, when and why; empty where none did.
 
     history: newest first. count: only the number of members was asked for. gone: the key was to be removed. The same
-    spec once more replaces nothing, nor does another count where more was asked for. What skep itself went back from is
-    told as that.
+    spec once more replaces nothing. Another count replaces an apply, but for a release that left the count alone and
+    still has replicas. A rollback by skep itself is reported elsewhere.
     """
     newer = [revision for revision in history if revision["generation"] > generation]
     if not newer or newer[0]["automatic"]:
         return ""
     # Of a generation that is not kept, the one before it has the template (semantics.md W48).
     own = next((revision for revision in history if revision["generation"] <= generation), None)
+    if own is not None and not gone and _result(newer[0], False) == _result(own, False):
+        count = count or not _is_release(history, own) or not any(_asked(newer[0], True).values())
     wanted = (gone, None if gone or own is None else _asked(own, count))
     if _result(newer[0], count) == wanted:
         return ""
@@ -62,11 +64,17 @@ def rival(history: Sequence[Revision], generation: int, *, count: bool = False, 
     return f"{what} by generation {found['generation']} of {found['who']}, {moment(found['whenSeconds'])}{why}"
 
 
+def _is_release(history: Sequence[Revision], own: Revision) -> bool:
+    """Whether the revision kept the count of the one before it. Assumed where that one is forgotten."""
+    before = next((revision for revision in history if revision["generation"] < own["generation"]), None)
+    return bool(own["generation"] > 1) if before is None else _result(before, True) == _result(own, True)
+
+
 def _result(revision: Revision, count: bool) -> tuple[bool, object]:
     return revision["removed"], None if revision["removed"] else _asked(revision, count)
 
 
-def _asked(revision: Revision, count: bool) -> object:
+def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
     """The number of members that it asks for, or all else of it."""
     spec = read_json(revision["spec"].encode())
     place = spec if "Name" in spec else spec["Properties"]["Allocation"]
