@@ -59,3 +59,15 @@ def test_what_another_user_owns_is_refused(tmp_path: Path, monkeypatch: pytest.M
     with pytest.raises(RefusedError, match=rf"belongs to .*, and skep runs as .*: .*chown -R {SOMEBODY} {tmp_path}"):
         opened(tmp_path)
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("name", ["certs/ca-key.pem", "certs/ann/key.pem"])
+def test_restored_keys_are_closed_in_a_folder_that_stays_open(tmp_path: Path, name: str) -> None:
+    key = tmp_path / name
+    key.parent.mkdir(parents=True)
+    key.touch()
+    key.chmod(0o644)
+    (tmp_path / "notes.txt").touch()
+    tmp_path.chmod(0o755)
+    opened(tmp_path)
+    assert mode(key) == 0o600

@@ -23,6 +23,9 @@ OURS = frozenset({"certs", "engine", "instances", "lock", "m", "secret.key", "sk
 _INNER = ("m", "m/*", "secret.key")
 """Sockets of machines' engines, their tags, and the key of earlier releases."""
 
+_KEYS = ("certs/ca-key.pem", "certs/*/key.pem", "instances")
+"""Private keys, and machines of the file plugin with their Init. A key may have been given to another user."""
+
 
 def make_private(store: Path, chosen_with: str = "--state-dir") -> None:
     """Take from others what they may do with the state directory and with what skep keeps in it.
@@ -42,6 +45,9 @@ def make_private(store: Path, chosen_with: str = "--state-dir") -> None:
             )
     for path in _inner(folder, store.name):
         _close(path, _owned(path, chosen_with))
+    for path in (path for pattern in _KEYS for path in folder.glob(pattern)):
+        if not path.is_symlink() and path.stat().st_uid == os.geteuid() and os.access(path.parent, os.W_OK):
+            _close(path, path.stat())
 
 
 def _inner(folder: Path, store: str) -> Iterator[Path]:
