@@ -90,3 +90,18 @@ def test_a_spec_without_values_to_hide_is_shown_as_it_is() -> None:
 
 
 _BARE = "  Instance: {Plugin: instance-docker}\n  Flavor: {Plugin: flavor-vanilla}\n"
+
+
+@pytest.mark.parametrize(
+    "field",
+    [
+        "Args: [--password=geheim]",
+        "Command: redis-server --requirepass geheim",
+        "Labels: {proxy.basicauth.users: 'ann:geheim'}",
+        "HealthCheck: {Test: 'curl http://ann:geheim@localhost'}",
+    ],
+)
+def test_a_login_outside_env_is_hidden_and_refused(field: str) -> None:
+    shown = _shown(f"Name: web\nImage: nginx\nCount: 1\n{field}\n")
+    assert "geheim" not in shown
+    assert list(_hidden_values(shown))

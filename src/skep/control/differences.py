@@ -10,6 +10,7 @@ from skep.model.errors import InvalidError
 from skep.model.spec import WorkloadSpec
 from skep.model.view import FieldView
 from skep.planning.explain import explain_field
+from skep.specs.hiding import looks_secret
 
 _NOTHING = object()
 
@@ -18,20 +19,6 @@ _PLUGIN = re.compile(r"Properties\.(Instance|Flavor)\.Properties\b")
 
 _FREE = re.compile(r"(Args|Command|Labels|HealthCheck)\b")
 """Fields of a workload in which people may write a secret."""
-
-_SECRET_NAME = re.compile(
-    r"passw|pass(?![a-z])|passphrase|pwd|secret|token|jwt|credential|key$|login|\bauth|basicauth|\.Init(\[|$)"
-    r"|(user|custom)_?data",
-    re.I,
-)
-_SECRET_TEXT = re.compile(
-    r"(passw|pass(?![a-z])|passphrase|secret|token|jwt|credential|(api|access|private)[-_]?key)[a-z_-]*\W{0,3}[=:,\s]"
-    r"|pwd\W{0,2}[=:,]|\b(authorization|bearer)\b|(^|[\s\"'])(-u|--user)\W{0,4}[^\s\":]+:[^\s\"]"
-    r"|\"(Init|user_?data|custom_?data)\":|://[^/@\s\"]*:[^/@\s\"]+@",
-    re.I,
-)
-"""`--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, and a URL with a login. One
-that is hidden in vain does less harm than one that is told."""
 
 
 def changes(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[str, ...]:
@@ -93,4 +80,4 @@ def _is_secret(path: str, *texts: str) -> bool:
         return True
     if not (_PLUGIN.match(path) or _FREE.match(path)):
         return False
-    return bool(_SECRET_NAME.search(path)) or any(map(_SECRET_TEXT.search, texts))
+    return looks_secret(path, *texts)

@@ -7,19 +7,39 @@ from dataclasses import replace
 
 from skep.model.errors import Fault
 from skep.model.json import RawJson
-from skep.model.spec import GroupSpec, PluginRef, Spec
+from skep.model.spec import GroupSpec, PluginRef, Spec, WorkloadSpec
 from skep.specs.canonical import to_json
 from skep.specs.source import ParsedSpec
 
 _HIDDEN = re.compile(r"\s*hmac:[0-9a-f]{12}\s*", re.IGNORECASE)
 
+_SECRET_NAME = re.compile(
+    r"passw|pass(?![a-z])|passphrase|pwd|secret|token|jwt|credential|key$|login|\bauth|basicauth|\.Init(\[|$)"
+    r"|(user|custom)_?data",
+    re.I,
+)
+_SECRET_TEXT = re.compile(
+    r"(passw|pass(?![a-z])|passphrase|secret|token|jwt|credential|(api|access|private)[-_]?key)[a-z_-]*\W{0,3}[=:,\s]"
+    r"|pwd\W{0,2}[=:,]|\b(authorization|bearer)\b|(^|[\s\"'])(-u|--user)\W{0,4}[^\s\":]+:[^\s\"]"
+    r"|\"(Init|user_?data|custom_?data)\":|://[^/@\s\"]*:[^/@\s\"]+@",
+    re.I,
+)
+"""`--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, and a URL with a login. One
+that is hidden in vain does less harm than one that is told."""
+
 _Json = None | bool | str | list["_Json"] | dict[str, "_Json"]
 """JSON whose numbers are kept as they were written."""
+
+
+def looks_secret(path: str, *texts: str) -> bool:
+    """Whether the name of a field, or one of its values, looks like a password or a login."""
+    return bool(_SECRET_NAME.search(path)) or any(map(_SECRET_TEXT.search, texts))
 
 
 def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
     """The canonical text of a spec for viewers: a keyed hash for each value of Env and of the plugins' Properties.
 
+    Commands and labels are hidden if they look like a password or a login.
     Equal values have equal hashes, so that viewers can tell that a value was changed.
     """
 
@@ -29,8 +49,20 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
     if isinstance(spec, GroupSpec):
         hidden: Spec = replace(spec, instance=_plugin(spec.instance, hide), flavor=_plugin(spec.flavor, hide))
     else:
-        hidden = replace(spec, env=tuple((name, hide(value)) for name, value in spec.env))
+        hidden = _workload(spec, hide)
     return to_json(hidden).decode()
+
+
+def _workload(spec: WorkloadSpec, hide: Callable[[str], str]) -> WorkloadSpec:
+    if looks_secret("", " ".join((*spec.command, *spec.args))):
+        spec = replace(spec, command=tuple(map(hide, spec.command)), args=tuple(map(hide, spec.args)))
+    if (check := spec.health_check) is not None and looks_secret("", " ".join(check.test)):
+        spec = replace(spec, health_check=replace(check, test=(check.test[0], *map(hide, check.test[1:]))))
+    return replace(
+        spec,
+        env=tuple((name, hide(value)) for name, value in spec.env),
+        labels=tuple((name, hide(value) if looks_secret(name, value) else value) for name, value in spec.labels),
+    )
 
 
 def _plugin(ref: PluginRef, hide: Callable[[str], str]) -> PluginRef:
@@ -77,6 +109,10 @@ def _texts(spec: Spec) -> Iterator[tuple[str, str]]:
         yield from _leaves(_read(spec.flavor.properties), "Properties.Flavor.Properties")
     else:
         yield from ((f"Env.{name}", value) for name, value in spec.env)
+        yield from ((f"Labels.{name}", value) for name, value in spec.labels)
+        yield from _leaves([*spec.command], "Command")
+        yield from _leaves([*spec.args], "Args")
+        yield from _leaves([*spec.health_check.test] if spec.health_check else None, "HealthCheck.Test")
 
 
 def _leaves(value: _Json, path: str) -> Iterator[tuple[str, str]]:
