@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from skep.control.revisions import shown_spec
 from skep.model.spec import WorkloadSpec
 from skep.specs.canonical import from_json, to_json
 from skep.specs.source import SourceFile, parse, read
@@ -28,7 +29,9 @@ def test_an_octal_mode_is_right_whatever_its_decimal_looks_like(written: str) ->
     assert _read(YAML % written) == (0o620, [])
 
 
-@pytest.mark.parametrize("digits", ["400", "440", "444", "500", "600", "640", "644", "660", "666", "700", "755", "777"])
+@pytest.mark.parametrize(
+    "digits", ["400", "440", "444", "500", "600", "640", "644", "660", "666", "404", "604", "705", "700", "755", "777"]
+)
 def test_a_bare_number_that_was_meant_as_octal_is_refused(digits: str) -> None:
     _, faults = _read(YAML % digits)
     assert faults == [
@@ -52,3 +55,11 @@ def test_only_modes_of_files_are_octal() -> None:
     assert [str(fault) for fault in faults] == [
         "a.yaml:4: 0400 is octal to some and decimal to others; write it as 0o… or in quotes"
     ]
+
+
+@pytest.mark.parametrize("mode", ["0400", "0620", "0000", "4755"])
+def test_inspect_prints_a_mode_in_octal_and_it_applies_again(mode: str) -> None:
+    [parsed] = parse([SourceFile("a.yaml", YAML % f'"{mode}"')])
+    text = shown_spec(to_json(parsed.spec), None)
+    assert json.loads(text)["Secrets"][0]["Mode"] == mode
+    assert _read(text, "a.json") == (int(mode, 8), [])

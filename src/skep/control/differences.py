@@ -10,7 +10,9 @@ from skep.model.errors import InvalidError
 from skep.model.spec import WorkloadSpec
 from skep.model.view import FieldView
 from skep.planning.explain import explain_field
+from skep.specs.canonical import to_json
 from skep.specs.hiding import looks_secret
+from skep.specs.modes import with_octal_modes
 
 _NOTHING = object()
 
@@ -33,7 +35,8 @@ def fields(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[FieldV
         one, other = spec_of(before), spec_of(after)
     except InvalidError:  # a stored one that can't be read
         return ()
-    found = tuple(_differences(json.loads(before), json.loads(after), "", hidden))
+    old, new = (json.loads(with_octal_modes(to_json(spec).decode())) for spec in (one, other))
+    found = tuple(_differences(old, new, "", hidden))
     if found or not (isinstance(one, WorkloadSpec) and isinstance(other, WorkloadSpec)) or one.env == other.env:
         return found
     return (FieldView("Env", "changed", secret=True),)

@@ -8,18 +8,19 @@ from skep.control.documents import SpecDocument, spec_of
 from skep.model.errors import InvalidError
 from skep.model.state import Revision
 from skep.model.view import RevisionView
+from skep.specs.canonical import to_json
 from skep.specs.hiding import hidden_text
+from skep.specs.modes import with_octal_modes
 
 
 def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
     """The canonical text, with hidden values where `hide` is given; an empty object then for a stored one that can't be
     read."""
-    if hide is None:
-        return spec.decode()
     try:
-        return hidden_text(spec_of(spec), hide)
+        read = spec_of(spec)
     except InvalidError:
-        return "{}"
+        return "{}" if hide else spec.decode(errors="replace")
+    return with_octal_modes(hidden_text(read, hide) if hide else to_json(read).decode())
 
 
 def history_view(document: SpecDocument, hide: Callable[[str], str] | None = None) -> tuple[RevisionView, ...]:

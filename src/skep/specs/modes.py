@@ -1,5 +1,6 @@
 """Modes of secrets and configs: octal numbers, which files write in several ways."""
 
+import json
 import re
 from collections.abc import Iterator
 
@@ -28,6 +29,15 @@ def shown(mode: int) -> str:
     return f"{mode:04o}"
 
 
+def with_octal_modes(canonical: str) -> str:
+    """The canonical text of a spec for people: `"0400"` where the store has 256."""
+    spec = json.loads(canonical)
+    files = [file for name in _FILES for file in spec.get(name.capitalize(), ()) if "Mode" in file]
+    for file in files:
+        file["Mode"] = shown(file["Mode"])
+    return json.dumps(spec, ensure_ascii=False, separators=(",", ":")) if files else canonical
+
+
 def doubtful_modes(document: Node) -> Iterator[Fault]:
     """Bare decimal numbers that were meant as octal: 400 is 0620. The text tells them apart, the number does not."""
     for field in document.fields:
@@ -49,4 +59,4 @@ def _is_meant_as_octal(text: str) -> bool:
     if match is None or int(text) in _DECIMAL:
         return False
     owner, group, others = (int(digit) for digit in match.groups())
-    return group | owner == owner and others | group == group
+    return group | owner == owner and (others | group == group or (not group and others in (4, owner & 5)))
