@@ -48,6 +48,12 @@ def test_pretending_shows_the_plan_and_changes_nothing(
     assert front.shown[Key(Kind.WORKLOAD, "web")] == WORKLOAD
 
 
+@pytest.mark.parametrize("command", [("plan", "-f"), ("workload", "submit", "--pretend")])
+def test_a_plan_gets_the_options_of_apply(shell: Shell, front: FrontDouble, web: str, command: tuple[str, ...]) -> None:
+    shell.skep(*command, web, "--adopt", "--resolve")
+    assert (front.adopted, front.resolved) == (True, True)
+
+
 @pytest.mark.parametrize("size", [5_000_000, 50_000_000])
 def test_what_is_too_large_is_refused_in_the_servers_words(shell: Shell, tmp_path: Path, size: int) -> None:
     """The server hangs up before it has read all; why, stands in its answer."""

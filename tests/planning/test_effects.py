@@ -96,5 +96,5 @@ def test_a_roll_that_is_paused_replaces_nothing() -> None:
     ],
 )
 def test_replicas_of_a_service(there: int, wanted: int, replaced: bool, told: str) -> None:
-    effects = of_replicas(there, wanted, replaced=replaced)
+    effects = of_replicas(there, wanted, current=0 if replaced else there)
     assert ", ".join(f"{one.effect} {one.count}" for one in effects) == told

@@ -105,9 +105,9 @@ class FrontDouble:
         self.adopted, self.kind, self.resolved = options.adopt, options.kind, options.resolve
         return tuple(self._store(name, count) for name, count in _documents(files))
 
-    async def plan(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[PlanView, ...]:
+    async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
         self._ask()
-        self.kind = kind
+        self.adopted, self.kind, self.resolved = options.adopt, options.kind, options.resolve
         return tuple(self._plan(name, count) for name, count in _documents(files))
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:

@@ -325,7 +325,7 @@ BAD_REQUESTS: list[tuple[str, str, object, int, str]] = [
     ("POST", "/v1/apply", {"files": [{"name": 1, "text": ""}]}, 422, "files.0.name"),
     ("POST", "/v1/apply", {"files": [WEB], "adopt": "yes"}, 422, "adopt"),
     ("POST", "/v1/apply", {"files": [WEB], "force": True}, 422, "force"),
-    ("POST", "/v1/plan", {"files": [WEB], "adopt": True}, 422, "adopt"),
+    ("POST", "/v1/plan", {"files": [WEB], "cascade": True}, 422, "cascade"),
     ("POST", "/v1/plan", {"files": [WEB], "kind": "node"}, 422, "kind"),
     ("POST", "/v1/check", {"files": [WEB], "kind": "group"}, 422, "kind"),
     ("POST", "/v1/delete", {"files": [WEB], "cascade": 1}, 422, "cascade"),

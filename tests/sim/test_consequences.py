@@ -5,10 +5,11 @@ from typing import Any
 
 import pytest
 
-from skep.model.request import ApplyOptions
+from skep.model.request import PLAIN, ApplyOptions
 from skep.model.view import ChangeView, PlanView
 from skep.specs.source import SourceFile
 from tests.sim.container_farm import Farm, farmed
+from tests.sim.container_hosts import Behaviour
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
 from tests.sim.loop import run
 
@@ -24,11 +25,11 @@ def _told(one: PlanView | ChangeView) -> str:
     return ", ".join(f"{effect.effect} {effect.count} {effect.what}" for effect in one.effects)
 
 
-async def _planned_and_applied(sim: Simulation, document: object) -> str:
+async def _planned_and_applied(sim: Simulation, document: object, options: ApplyOptions = PLAIN) -> str:
     """What the plan told; the apply after it tells the same, and the machines that it names are gone in the end."""
     assert sim.core is not None
-    (plan,) = await sim.core.plan(_files(document))
-    (change,) = await sim.core.apply(_files(document), "sim", ApplyOptions())
+    (plan,) = await sim.core.plan(_files(document), options)
+    (change,) = await sim.core.apply(_files(document), "sim", options)
     assert (plan.change, plan.changed, plan.fields) == (change.change, change.changed, change.fields)
     assert plan.effects == change.effects
     await sim.converged(900)
@@ -137,3 +138,37 @@ def test_a_removal_tells_what_goes_with_it() -> None:
         assert [_told(change) for change in changes] == ["remove 4 container", "remove 3 machine"]
 
     _with_a_swarm(body)
+
+
+def test_resolving_a_tag_is_not_said_to_restart_nothing() -> None:
+    async def body(sim: Simulation) -> None:
+        assert await _planned_and_applied(sim, WEB, ApplyOptions(resolve=True)) == "resolve 4 container"
+
+    _with_a_swarm(body)
+
+
+@pytest.mark.parametrize("action", ["continue", "pause"])
+def test_going_back_from_a_stuck_rollout_keeps_old_containers(action: str) -> None:
+    updating = {"MaxUnavailable": 0, "FailureAction": action, "ProgressDeadline": "60s"}
+
+    async def body(farm: Farm) -> None:
+        await farm.up(4, Updating=updating)
+        before = {container.shown.id for _, container in farm.containers()}
+        farm.world.behaviours["web:2"] = Behaviour(health="starting", health_after_s=1.0)
+        await farm.apply(4, "web:2", Updating=updating)
+        await farm.clock.sleep(200)
+        told = await _planned_and_applied(farm.sim, {**workload("web", 4), "Updating": updating})
+        assert told == "remove 1 container, keep 4 container"
+        assert {container.shown.id for _, container in farm.containers()} == before
+
+    farmed(body)
+
+
+def test_going_global_counts_one_container_for_each_engine() -> None:
+    async def body(farm: Farm) -> None:
+        await farm.up(1)
+        farm.watch.asked("web", 3, None)
+        told = await _planned_and_applied(farm.sim, {"Name": "web", "Image": "web:1", "Mode": "global"})
+        assert (told, len(farm.containers())) == ("create 2 container, keep 1 container", 3)
+
+    farmed(body, engines=3)

@@ -71,7 +71,7 @@ def total(found: Sequence[Told]) -> str:
     """`Total: 2 configured, 1 unchanged; 3 machines to replace, their disks will be deleted`."""
     changes: dict[str, int] = {}
     effects: dict[tuple[str, str, bool], int] = {}
-    order = ("create", "replace", "remove", "move")
+    order = ("create", "replace", "remove", "move", "resolve")
     for one in found:
         changes[one["change"]] = changes.get(one["change"], 0) + 1
         for effect in one.get("effects", ()) if one["change"] != "unchanged" else ():
@@ -92,6 +92,8 @@ def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[s
         return f"{subject} {'runs' if count == 1 else 'run'} on without a restart"
     if effect == "move":
         return f"{subject} to replace where the node no longer fits"
+    if effect == "resolve":
+        return f"{subject} to replace if the tag points to a new image"
     gone = ", its disk will be deleted" if count == 1 else ", their disks will be deleted"
     named = [*members]
     names = ", ".join(named[:MEMBERS_MAX]) + (", …" if len(named) > MEMBERS_MAX else "")

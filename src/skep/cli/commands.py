@@ -167,7 +167,7 @@ def _of_keys(kind: str, named: str, removal: str) -> tuple[Command, ...]:
 
 COMMANDS = (
     Command("apply", "specs:apply", FILES, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, PRINTS),
-    Command("plan", "specs:plan", FILES, PRINTS, failure_code=PLAN_FAILED),
+    Command("plan", "specs:plan", FILES, ADOPT, RESOLVE, PRINTS, failure_code=PLAN_FAILED),
     Command("delete", "specs:delete", FILES, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, PRINTS),
     Command("status", "status:status", PRINTS_WIDE),
     Command(

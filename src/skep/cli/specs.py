@@ -42,7 +42,7 @@ def apply(
     report_changes(client, changes, wait, timeout_s, form, summed=True)
 
 
-def plan(client: Client, names: tuple[str, ...], form: str) -> int:
+def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str) -> int:
     """Show what apply would do, to what and why. Changes nothing.
 
     Exits 0 when nothing would change, 1 when something would, 255 on errors.
@@ -51,8 +51,9 @@ def plan(client: Client, names: tuple[str, ...], form: str) -> int:
     Examples:
       skep plan -f quickstart.yaml
       skep plan -f groups/ -o json
+      skep plan -f web.yaml --adopt
     """
-    plans = _planned(client, {"files": read_files(names)}, form)
+    plans = _planned(client, {"files": read_files(names), "adopt": adopt, "resolve": resolve}, form)
     return 1 if any(one["change"] != "unchanged" or one["actions"] for one in plans) else 0
 
 
@@ -122,14 +123,15 @@ def store(
 ) -> None:
     """Apply the body's files, or only print the plan of that."""
     if pretend:
-        _planned(client, body, form)
+        _planned(client, {**body, "adopt": adopt}, form)
         return
     changes = client.post("/v1/apply", reasoned({**body, "adopt": adopt}, why, if_generation))
     report_changes(client, changes, wait, timeout_s, form, summed=True)
 
 
 def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
-    plans: list[dict[str, Any]] = client.post("/v1/plan", body)
+    # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
+    plans: list[dict[str, Any]] = client.post("/v1/plan", {k: v for k, v in body.items() if v is not False})
     emit(plans, form, lambda: _with_details(plans))
     return plans
 

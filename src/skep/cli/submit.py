@@ -64,7 +64,7 @@ def submit(
     else:
         files = [{"name": TYPED, "text": _spec(source, image, count, cluster, environment, ports)}]
     try:
-        asked = {"resolve": True} if resolve and not pretend else {}
+        asked = {"resolve": True} if resolve else {}
         body = {"files": files, "kind": "workload", **asked}
         store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
     except Refusal as error:

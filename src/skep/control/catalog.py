@@ -131,7 +131,7 @@ class Catalog:
     ) -> SpecDocument:
         stored = await self._store.get(spec_path(key))
         before = await self._completed(self._document(stored) if stored else await self._freed(key))
-        if before is not None and stored is not None and not again and _is_wanted(before, spec, adopt):
+        if before is not None and stored is not None and not again and is_wanted(before, spec, adopt):
             return before
         generation = before.generation + 1 if before else 1
         revision = Revision(generation, author.who, author.when_s, spec, why=author.why)
@@ -144,7 +144,7 @@ class Catalog:
             history=await self._extended(before, revision),
             adopt=adopt,
             lives=lives_after(before),
-            paused=_lasting(before),
+            paused=lasting_pause(before),
             resolve=generation if resolve else before.resolve if before else 0,
         )
         await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0)
@@ -268,12 +268,12 @@ def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> 
         )
 
 
-def _is_wanted(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
+def is_wanted(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
     """Whether nothing new is asked for. What was adopted once stays so under the same spec."""
     return not before.removed and not before.fault and is_same(before.spec, spec) and (before.adopt or not adopt)
 
 
-def _lasting(before: SpecDocument | None) -> Pause | None:
+def lasting_pause(before: SpecDocument | None) -> Pause | None:
     """A pause outlives newer specs, but for one that skep made: that was of the roll that failed."""
     pause = before.paused if before and not before.removed else None
     return None if pause is None or pause.automatic else pause

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from skep.control import groups
 from skep.control.documents import SpecDocument, spec_of
+from skep.control.pauses import as_begun, as_settled
 from skep.control.present import ReadRecord
 from skep.control.reconcile import Seen
 from skep.control.retention import revision_at
@@ -16,6 +17,9 @@ from skep.planning import container as containers
 from skep.planning import service as services
 from skep.planning.effects import of_members, of_replicas
 
+REPLACING = ("TaskTemplate", "EndpointSpec")
+"""Parts of a service for which a Swarm replaces its containers."""
+
 
 class Consequences:
     """Asked by plan before, and by apply, scale, rollback and delete afterwards, so that both tell the same."""
@@ -23,16 +27,20 @@ class Consequences:
     def __init__(self, topology: Topology, seen: Callable[[Key], Seen | None], record: ReadRecord) -> None:
         self._topology, self._seen, self._record = topology, seen, record
 
-    async def of(self, before: SpecDocument | None, after: Spec, *, adopt: bool = False) -> tuple[EffectView, ...]:
-        """What becomes of the members of `before` under the spec `after`; empty where nobody knows which there are."""
+    async def of(
+        self, before: SpecDocument | None, after: Spec, *, adopt: bool = False, resolve: bool = False
+    ) -> tuple[EffectView, ...]:
+        """The effects of the spec `after` on the members of `before`. Empty if the members are unknown."""
         seen = self._seen(after.key)
-        if seen is None and (adopt or before is not None):
+        if (seen is None and before is not None) or (adopt and (seen is None or not seen.observed.members)):
             return ()
         if seen is not None and EVERYTHING in seen.observed.silent:
             return ()
         if isinstance(after, GroupSpec):
             return await self._of_group(before, after, seen)
-        return await self._of_workload(before, after, seen)
+        effects = await self._of_workload(before, after, seen)
+        may_roll = resolve and "@" not in after.image and not _pause(before)
+        return _kept_unless("resolve", effects) if may_roll else effects
 
     async def of_removal(self, document: SpecDocument) -> tuple[EffectView, ...]:
         """What goes with the key."""
@@ -65,38 +73,57 @@ class Consequences:
         self, before: SpecDocument | None, spec: WorkloadSpec, seen: Seen | None
     ) -> tuple[EffectView, ...]:
         if seen is None or before is None or before.fault:
-            return of_replicas(0, spec.count, replaced=False) if before is None else ()
-        old = spec_of(await self._served(before, seen))
-        assert isinstance(old, WorkloadSpec)
-        effects = await self._of_containers(before, old, spec, seen)
-        if old.constraints == spec.constraints:
-            return effects
-        return tuple(replace(one, effect="move") if one.effect == "keep" else one for one in effects)
-
-    async def _served(self, before: SpecDocument, seen: Seen) -> bytes:
-        """The spec that the containers follow: of a Swarm that went back from one that failed, the one before it."""
-        if not (seen.desired.in_place and any(member.rolled_back for member in seen.observed.members)):
-            return before.spec
-        settled = revision_at(before.history, (await self._record(before.key)).settled)
-        return settled.spec if settled and not settled.removed else before.spec
-
-    async def _of_containers(
-        self, before: SpecDocument, old: WorkloadSpec, spec: WorkloadSpec, seen: Seen
-    ) -> tuple[EffectView, ...]:
+            return of_replicas(0, spec.count, current=0) if before is None else ()
+        record = await self._record(spec.key)
+        followed = _workload((as_begun if seen.desired.in_place else as_settled)(before).spec)
+        revision = revision_at(before.history, record.settled)
+        settled = _workload(revision.spec) if revision and not revision.removed else followed
+        if seen.desired.in_place and any(member.rolled_back for member in seen.observed.members):
+            followed = settled
+        if _pause(before):
+            spec = replace(followed, count=spec.count)
         if seen.desired.in_place:
-            there = sum(member.wanted for member in seen.observed.members)
-            if spec.mode == "global" != old.mode:
-                return of_replicas(there, 0, replaced=False)  # how many nodes fit, the Swarm will tell
-            wanted = there if spec.mode == "global" else spec.count
-            return of_replicas(there, wanted, replaced=not _pause(before) and _is_other_service(old, spec))
-        desired = replace(
-            seen.desired,
-            size=seen.desired.size if spec.mode == "global" else max(0, spec.count - len(seen.desired.done)),
-            paused=_pause(before),
-        )
-        if _is_other_container(old, spec):
-            desired = replace(desired, fingerprint="", replace_sha="")
-        return of_members(desired, seen.observed, await self._ledger(spec.key, seen))
+            effects = _of_service(followed, settled, spec, seen.observed)
+        else:
+            desired = replace(_of_containers(followed, settled, spec, seen.desired), paused=_pause(before))
+            effects = of_members(desired, seen.observed, record.ledger)
+        return effects if followed.constraints == spec.constraints else _kept_unless("move", effects)
+
+
+def _workload(text: bytes) -> WorkloadSpec:
+    spec = spec_of(text)
+    assert isinstance(spec, WorkloadSpec)
+    return spec
+
+
+def _kept_unless(effect: str, effects: tuple[EffectView, ...]) -> tuple[EffectView, ...]:
+    """Marks the kept containers with a conditional effect: only the cluster can tell whether they stay."""
+    return tuple(replace(one, effect=effect) if one.effect == "keep" else one for one in effects)
+
+
+def _of_service(
+    followed: WorkloadSpec, settled: WorkloadSpec, spec: WorkloadSpec, observed: Observed
+) -> tuple[EffectView, ...]:
+    """During a rollout, some tasks run the `followed` spec and the others still run the `settled` one."""
+    there = sum(member.wanted for member in observed.members)
+    if spec.mode == "global" != followed.mode:
+        return of_replicas(there, 0, current=0)  # how many nodes fit, the Swarm will tell
+    is_rolling = _is_other_service(settled, followed)
+    old = sum(max(0, member.running - member.updated) for member in observed.members) if is_rolling else 0
+    counts = ((settled, old), (followed, max(0, there - old)))
+    current = sum(count for template, count in counts if not _is_other_service(template, spec))
+    return of_replicas(there, there if spec.mode == "global" else spec.count, current=current)
+
+
+def _of_containers(followed: WorkloadSpec, settled: WorkloadSpec, spec: WorkloadSpec, desired: Desired) -> Desired:
+    """The desired state under `spec`. Its fingerprint is empty unless existing containers may have its template."""
+    if spec.mode != "global":
+        size = max(0, spec.count - len(desired.done))
+    else:
+        size = desired.size if followed.mode == "global" else len(desired.sources)
+    known = ((followed, desired.fingerprint), (settled, desired.settled))
+    fingerprint = next((one for template, one in known if not _is_other_container(template, spec)), "")
+    return replace(desired, size=size, fingerprint=fingerprint)
 
 
 def of_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectView, ...]:
@@ -104,8 +131,8 @@ def of_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectVi
     if not desired.in_place or not isinstance(spec, WorkloadSpec):
         return of_members(desired, observed, Ledger())
     there = sum(member.running for member in observed.members)
-    is_other = any(path.startswith("TaskTemplate") for member in observed.members for path in member.drift)
-    return of_replicas(there, there if spec.mode == "global" else spec.count, replaced=is_other)
+    is_other = any(path.startswith(REPLACING) for member in observed.members for path in member.drift)
+    return of_replicas(there, there if spec.mode == "global" else spec.count, current=0 if is_other else there)
 
 
 def _pause(before: SpecDocument | None) -> str:

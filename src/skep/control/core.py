@@ -252,11 +252,11 @@ class Core:
                 await self._records.mend(Key.parse(change.key))
         return changes
 
-    async def plan(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[PlanView, ...]:
-        specs = [p.spec for p in await self._intake.read(files, kind)]
+    async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
+        specs = [p.spec for p in await self._intake.read(files, options.kind)]
         there = {document.key for document in await self._catalog.list()}
         await self._refresh(*(spec.key for spec in specs if spec.key in there))
-        return await Preview(self._catalog, self._running, self._consequences, self._has_failed).plan(specs)
+        return await Preview(self._catalog, self._running, self._consequences, self._has_failed).plan(specs, options)
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
         return tuple(str(p.spec.key) for p in await self._intake.read(files))

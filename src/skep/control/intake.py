@@ -138,7 +138,7 @@ class Intake:
             change = change_of(before, after)
             if change == "unchanged":
                 return ChangeView(str(spec.key), change, after.generation)
-            effects = await self._consequences.of(earlier, spec, adopt=adopt)
+            effects = await self._consequences.of(earlier, spec, adopt=adopt, resolve=resolve)
             self._say(spec.key, change, after)
             other = fields(before.spec, after.spec) if before is not None and change == "configured" else ()
             told = tuple(map(explain_field, other))

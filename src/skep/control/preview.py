@@ -3,22 +3,20 @@
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from skep.control.catalog import Catalog, lives_after
-from skep.control.consequences import Consequences, of_found
+from skep.control.catalog import Catalog, is_wanted, lasting_pause, lives_after
+from skep.control.consequences import REPLACING, Consequences, of_found
 from skep.control.differences import fields
 from skep.control.documents import SpecDocument, spec_of
 from skep.control.intake import change_of
 from skep.control.reconcile import Reconciler
 from skep.model.plan import Action, ActionKind, Plan, Reason
+from skep.model.request import PLAIN, ApplyOptions
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.view import ActionView, PlanView
 from skep.planning.explain import TRIED_AGAIN, explain_action, explain_field, explain_note
 from skep.planning.service import holds_alone
 from skep.planning.service_pace import EVERYWHERE, MADE_ANEW, pace
-from skep.specs.canonical import is_same, to_json
-
-_REPLACING = ("TaskTemplate", "EndpointSpec")
-"""Parts of a service for which a Swarm replaces its containers."""
+from skep.specs.canonical import to_json
 
 
 class Preview:
@@ -35,10 +33,12 @@ class Preview:
         self._catalog, self._reconciler = catalog, reconciler
         self._consequences, self._has_failed = consequences, has_failed
 
-    async def plan(self, specs: Sequence[Spec]) -> tuple[PlanView, ...]:
+    async def plan(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """One plan for each spec, as if all of them had been accepted."""
         there = {d.key: d for d in await self._catalog.list()}
-        wanted = {s.key: _as_if(s, await self._catalog.before(s.key), again=self._has_failed(s.key)) for s in specs}
+        wanted = {
+            s.key: _as_if(s, await self._catalog.before(s.key), options, again=self._has_failed(s.key)) for s in specs
+        }
         world = tuple({**there, **wanted}.values())
         return tuple([await self._one(wanted[s.key], there.get(s.key), world) for s in specs])
 
@@ -53,29 +53,43 @@ class Preview:
         other = fields(before.spec, wanted.spec) if before is not None and change == "configured" else ()
         earlier = before or await self._catalog.before(wanted.key)
         spec = spec_of(wanted.spec)
-        is_found = earlier is None and bool(observed.members)
-        effects = of_found(desired, observed, spec) if is_found else await self._consequences.of(earlier, spec)
+        resolve = wanted.resolve == wanted.generation
+        is_found = any(before is None or member.foreign for member in observed.members)
+        if is_found:
+            effects = of_found(desired, observed, spec)
+        else:
+            effects = await self._consequences.of(earlier, spec, resolve=resolve)
+        is_retried = not other and change == "configured" and self._has_failed(wanted.key)
         return PlanView(
             str(wanted.key),
             change,
             actions,
-            notes if other or change == "created" else (*notes, TRIED_AGAIN),
+            (*notes, TRIED_AGAIN) if is_retried else notes,
             changed=tuple(map(explain_field, other)),
             fields=other,
             effects=effects,
         )
 
 
-def _as_if(spec: Spec, before: SpecDocument | None, *, again: bool) -> SpecDocument:
+def _as_if(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
     """The document that accepting this spec would make."""
-    text = to_json(spec)
-    is_there = before is not None and not before.removed and not before.fault
-    if before is not None and is_there and not again and is_same(before.spec, text):
-        return before
+    text, resolve = to_json(spec), options.resolve and isinstance(spec, WorkloadSpec)
     if before is None:
-        return SpecDocument(spec.key, "", 1, False, text, ())
-    uid, lives = "" if before.removed else before.uid, lives_after(before)
-    return replace(before, generation=before.generation + 1, removed=False, spec=text, uid=uid, lives=lives, fault="")
+        return SpecDocument(spec.key, "", 1, False, text, (), adopt=options.adopt, resolve=int(resolve))
+    if not (again or resolve) and is_wanted(before, text, options.adopt):
+        return before
+    return replace(
+        before,
+        generation=before.generation + 1,
+        removed=False,
+        spec=text,
+        uid="" if before.removed else before.uid,
+        lives=lives_after(before),
+        fault="",
+        adopt=options.adopt,
+        paused=lasting_pause(before),
+        resolve=before.generation + 1 if resolve else before.resolve,
+    )
 
 
 def _pace(before: SpecDocument, spec: Spec, plan: Plan) -> tuple[str, ...]:
@@ -86,7 +100,7 @@ def _pace(before: SpecDocument, spec: Spec, plan: Plan) -> tuple[str, ...]:
     old = None if before.fault else spec_of(before.spec)
     if isinstance(old, WorkloadSpec) and old.mode != spec.mode and any(a.kind is ActionKind.UPDATE for a in outdated):
         return (MADE_ANEW + (EVERYWHERE if spec.mode == "global" else ""),)
-    by_swarm = any(a.kind is ActionKind.UPDATE and any(d.startswith(_REPLACING) for d in a.detail) for a in outdated)
+    by_swarm = any(a.kind is ActionKind.UPDATE and any(d.startswith(REPLACING) for d in a.detail) for a in outdated)
     by_skep = holds_alone(spec) and any(a.kind is not ActionKind.UPDATE for a in outdated)
     told = pace(spec) if by_swarm or by_skep else ""
     return (told,) if told else ()

@@ -133,8 +133,8 @@ class FieldView:
 class EffectView:
     """What a change does to members of one key: `count` of `what` (machine, container).
 
-    `effect` is create, replace (a new one; the old one is deleted), remove, keep (it runs on, without a restart), or
-    move (it runs on where its node still fits, and is replaced elsewhere).
+    `effect` is create, replace (a new one; the old one is deleted), remove, keep (it runs on, without a restart),
+    move (it is replaced if its node no longer fits), or resolve (it is replaced if its tag points to a new image).
     `disks`: the disks of the old ones are deleted with them. `members`: machines by logical ID or ID, where there are
     some already.
     """

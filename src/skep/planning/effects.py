@@ -52,13 +52,14 @@ def _pets(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
     return kept, surplus
 
 
-def of_replicas(there: int, wanted: int, *, replaced: bool) -> tuple[EffectView, ...]:
-    """Of the containers of a service, which its Swarm makes and removes. `replaced`: their template is another one."""
+def of_replicas(there: int, wanted: int, *, current: int) -> tuple[EffectView, ...]:
+    """The effects on the containers of a service. `current` of them have the wanted template already."""
     both = min(there, wanted)
     return _told(
         (
             _effect("create", CONTAINER, max(0, wanted - there)),
-            _effect("replace" if replaced else "keep", CONTAINER, both),
+            _effect("replace", CONTAINER, max(0, both - current)),
+            _effect("keep", CONTAINER, min(both, current)),
             _effect("remove", CONTAINER, max(0, there - wanted)),
         )
     )

@@ -111,7 +111,8 @@ def _files_router(front: Front, reading: Reading) -> APIRouter:
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
     async def plan(body: PlanBody) -> tuple[PlanView, ...]:
-        return await front.plan(await reading.read(_texts(body.files)), _kind(body.kind))
+        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve)
+        return await front.plan(await reading.read(_texts(body.files)), options)
 
     @router.post("/check", response_model=list[str], operation_id="check")
     async def check(body: CheckBody) -> tuple[str, ...]:

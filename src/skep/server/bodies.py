@@ -70,9 +70,11 @@ class ApplyBody(Body):
 
 
 class PlanBody(Body):
-    """What an apply of these files would do. kind: the only one taken."""
+    """What an apply of these files would do. adopt, resolve and kind mean the same as in an apply."""
 
     files: Files
+    adopt: bool = False
+    resolve: bool = False
     kind: KindName | None = None
 
 

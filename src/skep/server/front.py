@@ -42,7 +42,7 @@ class Front(Protocol):
     async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
         """Store what the files say, all of it or nothing."""
 
-    async def plan(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[PlanView, ...]:
+    async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
         """What apply would lead to; changes nothing."""
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
