@@ -1,12 +1,14 @@
 """Fixtures for every test. Of the workers that run tests marked `docker`, each has an engine of its own."""
 
 import asyncio
+import gc
 import os
 import signal
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import structlog
 from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 
@@ -23,6 +25,14 @@ settings.register_profile(
 )
 settings.load_profile("suite")
 
+# By default, structlog renders each traceback with rich and all local variables, which takes seconds.
+structlog.configure(
+    processors=[
+        structlog.processors.add_log_level,
+        structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback),
+    ]
+)
+
 
 def pytest_configure() -> None:
     """A script that starts the suite in its background has it ignore SIGINT, and all that it starts with it."""
@@ -33,6 +43,11 @@ def pytest_configure() -> None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """What takes longest with an engine comes first; workers are given groups in this order."""
     items.sort(key=lambda item: rank(item.nodeid) if item.get_closest_marker("docker") else 0)
+
+
+def pytest_collection_finish() -> None:
+    """Collected tests live until the end, so the garbage collector need not scan them again and again."""
+    gc.freeze()
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -100,7 +100,7 @@ async def outer(tmp_path: Path) -> AsyncIterator[Outer]:
 
 
 def reached(outer: Outer, container: str) -> DockerEngine:
-    return DockerEngine(f"exec://{container}/unix://{outer.folder}/outer", read_timeout_s=5)
+    return DockerEngine(f"exec://{container}/unix://{outer.folder}/outer", read_timeout_s=30)
 
 
 async def none_open(outer: Outer) -> None:

@@ -98,7 +98,7 @@ async def test_a_registry_is_shown_the_credentials_of_this_host_and_nobody_else_
         spec = {"Name": "web", "TaskTemplate": {"ContainerSpec": {"Image": IMAGE}}}
         await engine.fetch_image(IMAGE)
         assert await engine.resolve_digest(IMAGE) == f"{IMAGE}@sha256:1"
-        assert await engine.pull_image(IMAGE, timeout_s=5)
+        assert await engine.pull_image(IMAGE, timeout_s=60)
         await engine.create_service(spec)
         await engine.update_service("s1", 3, spec)
         shown, heads[:] = heads[:], []

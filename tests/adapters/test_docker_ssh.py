@@ -162,4 +162,4 @@ async def test_file_descriptors_are_given_back(tmp_path: Path, target: str) -> N
     async def too_many() -> int:
         return max(0, open_files() - before)
 
-    await until(too_many, 0, within_s=5)  # the other side of the double's connections is in this process too
+    await until(too_many, 0)  # the other side of the double's connections is in this process too

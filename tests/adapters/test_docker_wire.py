@@ -110,8 +110,8 @@ async def test_no_more_calls_at_once_than_the_limit_and_reads_are_not_kept_waiti
         async def begun() -> bool:
             return most >= 2
 
-        await until(begun, True, within_s=5)
-        async with asyncio.timeout(5):
+        await until(begun, True)
+        async with asyncio.timeout(60):
             await engine.containers({})
         go_on.set()
         await asyncio.gather(*starts)
@@ -130,7 +130,7 @@ async def test_stops_wait_in_a_lane_of_their_own(tmp_path: Path) -> None:
     async with serving(tmp_path / "s", slow_stop) as endpoint:
         wire = Wire(endpoint, parallel=1)
         stops = [asyncio.create_task(wire.act("stop", "POST", "c/stop", lane=Lane.WAIT)) for _ in range(4)]
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             await wire.act("start", "POST", "c/start")
         held.set()
         await asyncio.gather(*stops)

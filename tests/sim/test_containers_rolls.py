@@ -14,6 +14,7 @@ from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm
 from tests.sim.container_watch import Fewest, FewestAvailable, running
 from tests.sim.loop import run
+from tests.sim.seeds import batches
 
 SEEDS = 60
 BATCH = 12
@@ -197,7 +198,7 @@ def rolled_badly(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else range(0, SEEDS, BATCH))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=12))
 def test_f11_an_image_that_never_serves_takes_nothing_from_anybody_and_is_told_in_time(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         rolled_badly(seed)

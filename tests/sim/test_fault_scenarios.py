@@ -130,7 +130,7 @@ def blind(farm: Farm) -> list[str]:
     return found
 
 
-@pytest.mark.parametrize("engines", [1, 3])
+@pytest.mark.parametrize("engines", [1, pytest.param(3, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("error", [RejectedError, UnavailableError], ids=["refused", "failed"])
 def test_f5_when_every_creation_fails_one_is_tried_at_a_time_and_ever_more_seldom(
     error: type[SkepError], engines: int

@@ -14,6 +14,7 @@ from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.job_run import LONG, QUICK, Slot, job, run_job_crash, run_jobs, runs_of
 from tests.sim.scenario import Document
+from tests.sim.seeds import batches
 
 SEEDS = 60
 BATCH = 10
@@ -70,7 +71,7 @@ def test_w49_w54_a_job_that_is_paused_in_its_second_run_neither_repeats_the_firs
     farmed(body, engines=2)
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else range(0, SEEDS, BATCH))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=20))
 def test_jobs_are_right_while_everything_fails_and_complete_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         run_jobs(seed)

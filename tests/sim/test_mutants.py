@@ -37,8 +37,8 @@ def killers(plan: Planner, numbered: bool) -> Iterator[str]:
 
 @pytest.mark.parametrize("mutant", [*OF_GROUPS, *OF_CONTAINERS], ids=str)
 def test_a_broken_planner_is_noticed(mutant: Mutant) -> None:
-    noticed = list(killers(planner_of(mutant), mutant.numbered))
-    print(f"{mutant}: {'; '.join(noticed)}")
+    noticed = next(killers(planner_of(mutant), mutant.numbered), None)
+    print(f"{mutant}: {noticed}")
     assert noticed
 
 

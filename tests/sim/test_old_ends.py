@@ -12,6 +12,7 @@ from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm
 from tests.sim.loop import run
+from tests.sim.seeds import batches
 from tests.sim.test_rollbacks import BACK, WEB, history, progressing, viewed
 
 SEEDS = 32
@@ -168,7 +169,7 @@ def turned_back(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else range(0, SEEDS, BATCH))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=8))
 def test_w47_no_old_end_fails_a_roll_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         turned_back(seed)

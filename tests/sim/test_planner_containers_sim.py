@@ -14,6 +14,7 @@ from skep.planning.planner import plan
 from tests.sim.planner_containers import ContainerSimulation
 from tests.sim.planner_containers_run import run_containers
 from tests.sim.planner_world import BrokenPromiseError
+from tests.sim.seeds import batches
 
 SEEDS = 200
 BATCH = 50
@@ -33,7 +34,7 @@ NOTES = {
 }
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else range(0, SEEDS, BATCH))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=50))
 def test_containers_are_safe_while_the_world_fails_and_arrive_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         try:

@@ -9,6 +9,7 @@ from skep.model.state import Desired, Ledger, Observed
 from skep.planning.planner import plan
 from tests.sim.planner_run import run
 from tests.sim.planner_world import BrokenPromiseError
+from tests.sim.seeds import batches
 
 SEEDS = 600
 BATCH = 50
@@ -26,7 +27,7 @@ NUMBERED = {
 _ONE = os.environ.get("SKEP_SIM_SEED", "")
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else range(0, SEEDS, BATCH))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=200))
 def test_the_planner_is_safe_while_the_world_fails_and_arrives_when_it_stops(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         try:

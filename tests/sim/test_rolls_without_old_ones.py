@@ -12,6 +12,7 @@ from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm
 from tests.sim.loop import run
+from tests.sim.seeds import batches
 from tests.sim.test_containers_rolls import BAD, hold
 from tests.sim.test_rollbacks import BACK, WEB, history, progressing, viewed
 
@@ -173,7 +174,7 @@ def asked_again(seed: int) -> None:
     assert not done.world.violations, f"seed {seed}: {done.world.violations[0]}\n{done.tail()}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else range(0, SEEDS, BATCH))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=8))
 def test_w47_a_bad_roll_is_undone_whatever_is_asked_in_its_midst_and_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         asked_again(seed)

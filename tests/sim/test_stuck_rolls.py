@@ -18,6 +18,7 @@ from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import AloneHost, Behaviour
 from tests.sim.container_run import farm
 from tests.sim.loop import run
+from tests.sim.seeds import batches
 from tests.sim.test_containers_rolls import BAD, hold, progressing
 
 SEEDS = 24
@@ -308,7 +309,7 @@ def harmed(seed: int) -> None:
     assert not [line for line in logs if line["log_level"] in ("error", "critical")], f"seed {seed}"
 
 
-@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else range(0, SEEDS, BATCH))
+@pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=6))
 def test_a_roll_that_never_gets_well_takes_nothing_whatever_befalls_the_old_ones_and_skep(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         harmed(seed)
