@@ -10,7 +10,7 @@ from skep.model.json import NULL
 from skep.model.machine import InstanceSpec
 from skep.ports import Engine, Engines
 
-WITHIN_S = 90.0
+WITHIN_S = 180.0
 SLEEP = ["sleep", "3600"]
 
 

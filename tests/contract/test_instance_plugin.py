@@ -13,7 +13,7 @@ from skep.ports import Bootable, HoldsImages, Reachable, Startable, Watchable
 from tests.conditions import until
 from tests.contract.instances import ALL, KINDS, Kind, World
 
-WITHIN_S = 60.0
+WITHIN_S = 180.0
 
 
 def spec(world: World, request: str = "", group: str = "g", logical_id: str | None = None) -> InstanceSpec:

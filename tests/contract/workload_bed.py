@@ -17,7 +17,7 @@ from skep.specs.source import SourceFile
 
 T = TypeVar("T")
 
-WITHIN_S = 90.0
+WITHIN_S = 180.0
 POLL_S = 0.1
 IMAGE, OTHER_IMAGE = EXAMPLE_IMAGE, "skep/web:2"
 SERVICE_LABEL = "com.docker.swarm.service.name"

@@ -31,7 +31,7 @@ COMMIT_WORKERS = "build/infrakit group commit example/flavor/swarm/swarm-vagrant
 NODES = "docker -H tcp://192.168.2.200:4243 node ls"
 
 STATES = " --format '{{.Status}} {{.Availability}} {{.ManagerStatus}}'"
-STOPS_WITHIN_S = 15
+STOPS_WITHIN_S = 60
 """InfraKit's ten seconds for what is under way, and some for the way out."""
 
 

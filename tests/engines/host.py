@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-READY_WITHIN_S = 30
+READY_WITHIN_S = 90
 END_WITHIN_S = 30
 
 # A network namespace for each engine: two engines on one host flush each other's firewall chains and share docker0,

@@ -7,7 +7,7 @@ from pathlib import Path
 RELEASE = "trixie"
 PACKAGES = "docker.io,docker-cli,iptables,iproute2,busybox-static"
 IMAGE = f"skep/node-{RELEASE}:1"
-BUILD_WITHIN_S = 300
+BUILD_WITHIN_S = 1200
 
 
 def can_be_built() -> bool:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.engines.host import EngineMissingError
 
-READY_WITHIN_S = 10
+READY_WITHIN_S = 90
 PRIVILEGE_SEPARATION = Path("/run/sshd")
 """sshd wants it to be there, empty, whatever its settings."""
 

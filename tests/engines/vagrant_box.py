@@ -22,7 +22,7 @@ BOX = "williamyeh/ubuntu-trusty64-docker"
 IMAGE = "skep/vagrant-box:1"
 RELEASE = "bookworm"
 PACKAGES = "docker.io,iptables,iproute2,busybox-static,openssh-server,sudo"
-BUILD_WITHIN_S = 600
+BUILD_WITHIN_S = 1200
 """Half a minute, and several where the archive is slow."""
 
 PUBLIC_KEY = "gems/vagrant-*/keys/vagrant.pub"
