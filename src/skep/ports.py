@@ -300,6 +300,14 @@ class Places(Protocol):
 
 
 @runtime_checkable
+class HoldsAddresses(Protocol):
+    """Instance plugins that know the addresses of their machines."""
+
+    async def addresses(self, properties: RawJson) -> Mapping[str, str]:
+        """The addresses in use on the network of these properties, each with the ID of its machine's group."""
+
+
+@runtime_checkable
 class Neighbours(Protocol):
     """Instance plugins that can't have the machines of any two groups side by side."""
 

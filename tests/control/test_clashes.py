@@ -1,10 +1,17 @@
 """Keys that can't be there together: the second one is refused, and the first one is named."""
 
+from collections.abc import Mapping
+from contextlib import nullcontext
+
 import pytest
 
+from skep.control.catalog import Author
 from skep.model.errors import RefusedError
+from skep.model.json import RawJson
+from skep.model.spec import Key
 from tests.control.desk import Desk
 from tests.control.test_intake import at_a_desk
+from tests.fakes.instances import SimInstances
 from tests.sim.controller import managers, workers, workload
 
 
@@ -86,6 +93,30 @@ def test_what_can_be_there_together_is_taken(there: list[object], applied: list[
     async def body(desk: Desk) -> None:
         await desk.apply(*there)
         assert await desk.apply(*applied)
+
+    at_a_desk(body)
+
+
+class Addressed(SimInstances):
+    """One machine of the group `workers` exists."""
+
+    async def addresses(self, properties: RawJson) -> Mapping[str, str]:
+        return {"10.0.0.200": "workers"}
+
+
+@pytest.mark.parametrize(
+    ("holder", "id", "refused"),
+    [("unknown", "new", True), ("stored", "new", True), ("deleted", "new", False), ("unknown", "workers", False)],
+)
+def test_the_address_of_another_groups_machine_is_refused(holder: str, id: str, refused: bool) -> None:
+    async def body(desk: Desk) -> None:
+        desk.world.instances.__class__ = Addressed
+        if holder != "unknown":
+            await desk.apply(workers(1))
+        if holder == "deleted":
+            await desk.catalog.mark_removed(Key.parse("group/workers"), Author("ann", 0.0))
+        with pytest.raises(RefusedError, match="a machine of group workers has it") if refused else nullcontext():
+            await desk.apply(_named(id, "10.0.0.200"))
 
     at_a_desk(body)
 

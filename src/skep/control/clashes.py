@@ -10,9 +10,9 @@ from skep.control.documents import SpecDocument, spec_of
 from skep.control.endpoints import EngineBook
 from skep.control.topology import Topology
 from skep.model.cluster import ClusterKind
-from skep.model.errors import InvalidError, NotFoundError, RefusedError, SkepError
+from skep.model.errors import InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import GroupSpec, Key, Spec, WorkloadSpec
-from skep.ports import Neighbours, Plugins
+from skep.ports import HoldsAddresses, Neighbours, Plugins
 from skep.specs.canonical import to_json
 
 
@@ -28,8 +28,10 @@ class Clashes:
         """RefusedError with all clashes, a line for each."""
         stored = {document.key: document for document in await self._catalog.list() if not document.removed}
         workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
+        groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
         told = [
-            *self._of_groups([spec for spec in specs if isinstance(spec, GroupSpec)], stored),
+            *self._of_groups(groups, stored),
+            *await self._of_machines(groups, stored),
             *await self._of_workloads(workloads, specs, stored),
             *await self._of_ports(workloads, specs, stored),
         ]
@@ -50,6 +52,36 @@ class Clashes:
                 if why and not self._was_so(before, spec.key, other.key):
                     yield f"group {spec.id} can't be beside group {other.id}: {why}"
             there[spec.key] = spec
+
+    async def _of_machines(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> list[str]:
+        """Machines may have addresses that no spec names: their group has a Size, was freed, or is of a lost state."""
+        if not specs:
+            return []
+        before = {spec.id: spec.allocation for spec in _groups(stored.values())}
+        after = before | {spec.id: spec.allocation for spec in specs}
+        # These groups give up every address that their specs do not name.
+        yielding = {id for id, allocation in after.items() if allocation.logical_ids or not allocation.count}
+        yielding |= {d.key.name for d in await self._catalog.list() if d.key.kind == "group" and d.removed}
+        told = []
+        for spec in specs:
+            known = set(before[spec.id].logical_ids if spec.id in before else ())
+            new = [id for id in spec.allocation.logical_ids if id not in known and _is_address(id)]
+            holders = await self._holders(spec) if new else {}
+            told += [
+                f"group {spec.id} can't have the address {address}: a machine of group {holders[address]} has it; "
+                f"write {holders[address]}, or choose other LogicalIDs"
+                for address in new
+                if address in holders and holders[address] not in yielding
+            ]
+        return told
+
+    async def _holders(self, spec: GroupSpec) -> Mapping[str, str]:
+        """The group of each address in use; empty if the plugin can't tell."""
+        try:
+            plugin = self._plugins.instance(spec.instance.plugin)
+            return await plugin.addresses(spec.instance.properties) if can(plugin, HoldsAddresses) else {}
+        except (NotFoundError, InvalidError, UnavailableError):
+            return {}
 
     def _was_so(self, before: Mapping[Key, GroupSpec], one: Key, other: Key) -> bool:
         """Whether both are stored and clash already."""

@@ -96,6 +96,10 @@ class DockerInstances:
         if faults := await self._networks.misplaced(self._wanted(properties).network, logical_ids):
             raise InvalidError(faults)
 
+    async def addresses(self, properties: RawJson) -> Mapping[str, str]:
+        network, machines = self._wanted(properties).network.name, (await self._machines()).values()
+        return {m.address: m.tags[GROUP_TAG] for m in machines if m.network == network and GROUP_TAG in m.tags}
+
     def clash(self, properties: RawJson, other: RawJson) -> str:
         return clash(self._wanted(properties).network, self._wanted(other).network)
 
