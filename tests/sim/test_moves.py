@@ -119,6 +119,29 @@ def test_n15_managers_and_workers_changed_together_leave_one_by_one(seed: int, k
     run(main)
 
 
+@pytest.mark.parametrize(
+    ("updating", "failed", "least"),
+    [({"MaxSurge": 0, "MaxUnavailable": 1}, False, 8), ({"MaxSurge": 0, "MaxUnavailable": 1}, True, 8), ({}, True, 9)],
+    ids=["no surge", "no surge after a failed release", "after a failed release"],
+)
+def test_a_drain_keeps_to_max_unavailable(updating: dict[str, int], failed: bool, least: int) -> None:
+    async def main() -> None:
+        sim, web = simulation(seed=1), {**workload(count=9), "Updating": updating}
+        async with sim.running():
+            await sim.apply(managers(), workers(2), web)
+            await settled(sim, 9, 200)
+            if failed:
+                await sim.apply({**web, "Image": "web:none"})
+                await sim.clock.sleep(120)
+            sim.world.watch(keeps(sim.world, "web", least))
+            await sim.apply(workers(2, Size="big"))
+            await sim.clock.sleep(300)
+            assert (sim.world.acts["remove node"], sim.world.running("web")) == (2, 9)
+        assert not sim.world.violations, sim.world.violations[0]
+
+    run(main)
+
+
 def updated_as(document: dict[str, object], updating: dict[str, object]) -> dict[str, object]:
     """The group with these limits for its rolls."""
     properties = document["Properties"]

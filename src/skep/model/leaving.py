@@ -1,7 +1,7 @@
 """A service whose replicas leave a node before that is drained: pure.
 
 A Swarm stops the tasks of a drained node before it starts their successors. A constraint that keeps a service off the
-node makes its update replace the replicas there, and no others, the successors first (semantics.md N14).
+node makes its update replace the replicas there, and no others, at the workload's pace (semantics.md N14).
 """
 
 import json
@@ -16,6 +16,9 @@ OWN_LABELS = frozenset({"skep.controller", "skep.workload"})
 LEAVING_LABEL = "skep.leaving"
 """On such a service: the IDs of the nodes, and its own UpdateConfig, as JSON."""
 
+UNDONE_LABEL = "skep.undone"
+"""On a service that has its earlier template again, after a failed release."""
+
 PAUSE_NS = 5_000_000_000
 """As long as a Swarm watches a new task."""
 
@@ -24,17 +27,37 @@ _MOVABLE = ("", "completed")
 would be carried on, and nobody could tell any more that it was."""
 
 
+def is_moved(service: Service, replicas: int) -> bool:
+    """Whether an update takes so many `replicas` off a node more gently than a drain, which stops all at once."""
+    at_once = _pace(service.spec).get("Parallelism")
+    return may_go_first(service) or (_is_movable(service) and isinstance(at_once, int) and 0 < at_once < replicas)
+
+
 def may_go_first(service: Service) -> bool:
     """Whether successors of its replicas may start while those run: for skep made it, and updates it so."""
-    mode, update = _map(service.spec.get("Mode")), _map(service.spec.get("UpdateConfig"))
-    template = _map(service.spec.get("TaskTemplate"))
+    replicas = _map(_map(service.spec.get("Mode")).get("Replicated")).get("Replicas")
+    container = _map(_map(service.spec.get("TaskTemplate")).get("ContainerSpec"))
+    return (
+        _is_movable(service)
+        and _pace(service.spec).get("Order") == "start-first"
+        and not (replicas == 1 and _writes(container))
+    )
+
+
+def _is_movable(service: Service) -> bool:
+    """Jobs, global services and services of other tools are left to the drain."""
+    restart = _map(_map(service.spec.get("TaskTemplate")).get("RestartPolicy"))
     return (
         OWN_LABELS.issubset(service.labels)
-        and "Replicated" in mode
-        and update.get("Order") == "start-first"
-        and _map(template.get("RestartPolicy")).get("Condition") != "none"
-        and not (_map(mode["Replicated"]).get("Replicas") == 1 and _writes(_map(template.get("ContainerSpec"))))
+        and "Replicated" in _map(service.spec.get("Mode"))
+        and restart.get("Condition") != "none"
     )
+
+
+def _pace(spec: JsonObject) -> JsonObject:
+    """The workload's own update settings. Undoing a release overwrites UpdateConfig; RollbackConfig still has them."""
+    own = _map(_told(spec).get("UpdateConfig", spec.get("UpdateConfig")))
+    return (_map(spec.get("RollbackConfig")) or own) if UNDONE_LABEL in _map(spec.get("Labels")) else own
 
 
 def is_settled(service: Service) -> bool:
@@ -59,12 +82,12 @@ def nodes_left(spec: JsonObject) -> frozenset[str]:
 
 def leaving(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
     """The spec that keeps its replicas off these nodes too; as it is where there are none. What fails on its way stops
-    nothing: the old replica serves on until another one does."""
+    nothing: the drain would stop the replicas anyway."""
     if not nodes:
         return spec
     every = sorted(nodes_left(spec).union(nodes))
     own = _told(spec).get("UpdateConfig", spec.get("UpdateConfig"))
-    update = {**_slowly(spec, _map(own)), "Order": "start-first", "FailureAction": "continue"}
+    update = {**_slowly(spec, _pace(spec)), "FailureAction": "continue"}
     told = json.dumps({"Nodes": every, "UpdateConfig": own}, sort_keys=True)
     labels = {**_map(spec.get("Labels")), LEAVING_LABEL: told}
     return {**_constrained(spec, add=every), "UpdateConfig": update, "Labels": labels}

@@ -1,7 +1,8 @@
 """What moves when a node is drained: the replicas that run on it, until each of them serves elsewhere (semantics.md
 N12, N15). Swarm stops a task before it starts the next one of its slot, so that an empty node is not enough; services
-that may start first are moved before the drain (N14)."""
+of skep are moved at their own pace before the drain (N14)."""
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
 from random import Random
@@ -9,7 +10,7 @@ from random import Random
 from skep.model.engine import BY_ITSELF, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, UnavailableError
 from skep.model.json import JsonObject
-from skep.model.leaving import is_settled, leaving, may_go_first, nodes_left, returned
+from skep.model.leaving import is_moved, is_settled, leaving, nodes_left, returned
 from skep.ports import Clock, Engine
 
 UPDATE_ATTEMPTS = 10
@@ -80,7 +81,7 @@ def _slot(task: Task) -> Slot:
 
 
 class Moves:
-    """Services of skep's whose replicas start elsewhere before they stop on a node that is to be drained."""
+    """Services of skep's whose replicas leave a node by an update, before that node is drained."""
 
     def __init__(self, manager: Callable[[], Awaitable[Engine]], clock: Clock, random: Random) -> None:
         self._manager, self._clock, self._random = manager, clock, random
@@ -104,13 +105,13 @@ class Moves:
         return [s for s in await self._here(node) if is_settled(s) or node.id in nodes_left(s.spec)]
 
     async def _here(self, node: Node) -> Sequence[Service]:
-        """Those that may start first, and have replicas on the node, all of them of the newest template."""
+        """Services to be moved that have replicas on the node, all of them of the newest template."""
         manager = await self._manager()
         tasks = [t for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot]
         if not tasks:
             return []
-        of = {t.service_id for t in tasks}
-        found = [s for s in await manager.services() if s.id in of and may_go_first(s)]
+        of = Counter(t.service_id for t in tasks)
+        found = [s for s in await manager.services() if s.id in of and is_moved(s, of[s.id])]
         return [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
 
     async def begin(self, node: Node) -> None:
