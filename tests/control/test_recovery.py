@@ -37,6 +37,7 @@ def asked(*infos: EngineInfo | None) -> list[Asked]:
     ("infos", "wanted", "survivor"),
     [
         ([LEFT], "", 1),
+        ([replace(LEFT, swarm_state="pending")], "", 1),
         ([None, LEFT, ALONE, LOCKED], "", 2),
         ([LEFT, LEFT], "10.0.0.2", 2),
     ],

@@ -33,8 +33,8 @@ class Asked:
 
     @property
     def is_left(self) -> bool:
-        """Whether it is a manager without a leader."""
-        return self.info is not None and self.info.swarm_state == "active" and bool(self.info.error)
+        """Whether it is a manager without a leader. After a restart it stays pending until there is one."""
+        return self.info is not None and self.info.swarm_state in ("active", "pending") and bool(self.info.error)
 
     def told(self) -> str:
         if self.info is None:
