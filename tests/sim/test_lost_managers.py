@@ -92,6 +92,24 @@ def test_a_leader_that_stopped_is_started_at_once_alone_or_with_a_follower(seed:
     with_managers(3, seed, body)
 
 
+@pytest.mark.parametrize("after_s", [3.0, 8.0, 15.0, 40.0, 100.0])
+def test_a_machine_that_stops_while_managers_hang_is_started(after_s: float) -> None:
+    """Each look waits longer for the silent ones; a start does not wait with it."""
+
+    async def body(sim: Simulation, swarm: SimSwarm) -> None:
+        assert sim.core is not None
+        first, *others = sim.world.group("managers")
+        for machine in others:
+            sim.world.sicken(machine)
+        await sim.core.views(fresh=True)
+        await sim.clock.sleep(after_s)
+        sim.world.stop(first)
+        await sim.clock.sleep(5.0)
+        assert first.life is not Life.STOPPED
+
+    with_managers(3, 1, body)
+
+
 @seeds
 @pytest.mark.parametrize("left", [1, 2])
 @pytest.mark.parametrize("disks", [False, True], ids=["gone", "back"])

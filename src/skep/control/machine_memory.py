@@ -44,6 +44,8 @@ class Memory:
         """Nothing is trusted for longer than `poll_s`, within which the group is looked at anyway."""
         self._key, self._clock, self._poll_s = key, clock, poll_s
         self.patience_s = PATIENCE_S
+        self.stopped: frozenset[str] = frozenset()
+        """The machines that the last look found stopped."""
         self._properties = NULL
         self._healths: dict[str, tuple[float, MemberHealth]] = {}
         self._not_ready, self._refused_s = "", 0.0

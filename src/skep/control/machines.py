@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from skep.control import groups
@@ -15,7 +16,7 @@ from skep.control.levels import Resolved
 from skep.control.machine_memory import Memory
 from skep.control.pauses import as_settled, standing_still
 from skep.control.topology import Place, Topology, removed_first, why_astray
-from skep.model.errors import BugError, NotReadyError, RejectedError, UnavailableError
+from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import GroupSpec, Key, Spec
 from skep.model.state import (
@@ -54,6 +55,9 @@ PREPARE_WAIT_S = 5.0
 """How long one attempt waits for its cluster before it is put down as not ready and tried again."""
 
 PREPARE_POLL_S = 0.2
+
+STOPS_POLL_S = 1.0
+"""How often a look that waits for a Swarm checks whether a machine has stopped."""
 
 LAPSE_S = 120.0
 """For so long has nobody wanted or made the founder of a Swarm before another one is named: a listing may be old, and a
@@ -285,6 +289,43 @@ class GroupActuator:
             listed = await group.instance.describe({groups.GROUP_TAG: group.spec.id})
         except UnavailableError as error:
             return Observed(silent=frozenset({EVERYTHING}), why=str(error))
+        if group.place.role is None or not (can(group.instance, Startable) and can(group.instance, Watchable)):
+            return await self._examine(group, listed)
+        observed = await self._examine_until_a_stop(group, listed)
+        self._memory.stopped = frozenset(m.id for m in observed.members if m.life is Life.STOPPED)
+        return observed
+
+    async def _examine_until_a_stop(self, group: Group, listed: Sequence[InstanceDescription]) -> Observed:
+        """A start needs no Swarm: a machine that has just stopped ends a slow look, with all health unknown."""
+        limit = asyncio.timeout(None)
+        stop = asyncio.create_task(self._await_stop(group, limit))
+        try:
+            async with limit:
+                return await self._examine(group, listed)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        finally:
+            stop.cancel()
+        self._clusters.doubt(group.place.cluster)
+        self._seen = {d.id: d for d in stop.result()}
+        health = MemberHealth(Health.UNKNOWN, detail="the Swarm's managers or machines have not answered yet")
+        source = group.spec.instance.plugin
+        members = (groups.member(d, health, (), source, self._made_of(d)) for d in self._seen.values())
+        return Observed(tuple(members), frozenset({HEALTH}))
+
+    async def _await_stop(self, group: Group, limit: asyncio.Timeout) -> Sequence[InstanceDescription]:
+        """Return the first listing with a newly stopped machine, and let `limit` expire."""
+        while True:
+            await self._clock.sleep(STOPS_POLL_S)
+            with suppress(SkepError):
+                listed = await group.instance.describe({groups.GROUP_TAG: group.spec.id})
+                if any(d.life is Life.STOPPED and d.id not in self._memory.stopped for d in listed):
+                    limit.reschedule(asyncio.get_running_loop().time())
+                    return listed
+
+    async def _examine(self, group: Group, listed: Sequence[InstanceDescription]) -> Observed:
+        """Ask the flavor and the machines' engines about the listed machines."""
         if group.place.role is Role.MANAGER:
             await self._learn_managers(group, listed)
         silent = set()

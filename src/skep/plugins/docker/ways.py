@@ -23,6 +23,8 @@ log = structlog.get_logger()
 ASK_AGAIN_S = 5.0
 """How often it is tried to reach a machine that has no socket: it may be starting, or its engine hang."""
 
+SOCKET_POLL_S = 0.1
+
 _SWARM_TAG = "swarm-id"
 
 
@@ -87,10 +89,18 @@ class Ways:
         """An engine opens all its sockets before it answers on any: one that answers here and has none there is
         detached."""
         engine = self._engines.engine(f"exec://{machine}/{self._engine.endpoint}")
+        asked = asyncio.create_task(engine.info())
         try:
-            info = await engine.info()
+            # A manager that starts without a leader has its socket long before it answers.
+            while not asked.done():
+                if self._has_socket(machine):
+                    return
+                await asyncio.wait([asked], timeout=SOCKET_POLL_S)
+            info = asked.result()
         except SkepError:
             return
+        finally:
+            asked.cancel()
         if self._has_socket(machine):
             return
         self._detached[machine] = container.id
