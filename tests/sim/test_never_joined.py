@@ -36,3 +36,17 @@ def test_what_was_applied_without_a_cluster_is_removed(documents: Sequence[dict[
         assert not sim.world.machines
 
     run(main)
+
+
+@pytest.mark.parametrize("after_s", [1.0, 60.0])
+def test_workers_without_a_cluster_are_scaled_to_zero(after_s: float) -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        async with sim.running():
+            await sim.apply(workers(2))
+            await sim.clock.sleep(after_s)
+            await sim.apply(workers(0))
+            await sim.converged(60)
+        assert not sim.world.machines
+
+    run(main)

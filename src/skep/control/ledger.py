@@ -118,7 +118,8 @@ def _is_wanted(entry: Entry, made: Member | None, sight: Sight, listing: Listing
     if made is not None and not desired.removed and desired.role is Role.MANAGER:
         # A manager that never joined can't be told from one that does not answer: it is let finish, then undone.
         return True
-    if desired.removed or (made is None and _left_a_node(entry, sight)):
+    is_emptied = desired.role is Role.WORKER and desired.size == 0
+    if desired.removed or is_emptied or (made is None and _left_a_node(entry, sight)):
         return False
     if not (entry.fingerprint == desired.fingerprint or is_settled(desired, entry)):
         return False
