@@ -52,6 +52,25 @@ def test_containers_on_engines_run_on() -> None:
     run(main)
 
 
+def test_a_majority_lost_with_the_state_is_told_with_skep_recover() -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        async with sim.running():
+            await sim.apply(managers(3), workload())
+            await sim.converged(120)
+        sim.store = MemoryStore()
+        for machine in sim.world.group("managers")[1:]:
+            sim.world.vanish(machine)
+        await sim.clock.sleep(60)
+        async with sim.running() as core:
+            await sim.apply(managers(3), workload())
+            await sim.until(lambda views: "skep recover managers" in str(views), 120)
+            await core.recover("managers", "", "sim", confirmed=True)
+            await sim.converged(300)
+
+    run(main)
+
+
 def test_two_of_one_name_leave_each_other_alone() -> None:
     async def main() -> None:
         sim = on_engines()

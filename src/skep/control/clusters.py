@@ -114,7 +114,7 @@ class ClusterBook:
         """Ask all known managers at once and take the first that has a quorum; the last good one is asked first."""
         state = await self.state(name)
         if not state.id and not self._static.has(state.name):
-            raise NotReadyError(f"cluster {state.name} is not formed yet")
+            raise NotReadyError(_why_unknown(state))
         last, asked_s = self._last_good.get(state.name, ("", 0.0))
         if last in {m.endpoint for m in state.managers} and self._clock.monotonic_s() - asked_s < TRUST_S:
             return self._engines.engine(last)
@@ -255,6 +255,16 @@ class ClusterBook:
             self._changed(name)
             log.info("cluster changed", cluster=name, id=after.id, managers=[m.name for m in after.managers])
             return after
+
+
+def _why_unknown(state: ClusterState) -> str:
+    """Managers without a chosen founder are of a lost state. They tell their Swarm only while it has a leader."""
+    if state.bootstrap or not state.managers:
+        return f"cluster {state.name} is not formed yet"
+    return (
+        f"no manager of cluster {state.name} has answered with a quorum yet. "
+        f"If most of them are gone for good: skep recover {state.name}"
+    )
 
 
 def _good(asked: Mapping[asyncio.Task[str], str]) -> str:
