@@ -113,3 +113,23 @@ def test_what_stays_is_named() -> None:
         "EndpointSpec.Mode",
         "UpdateConfig",
     )
+
+
+@pytest.mark.parametrize(
+    ("found", "said", "stays"),
+    [
+        ({"Env": ["Z=1", "A=2"]}, {"env": (("A", "2"), ("Z", "1"))}, True),
+        ({"Env": ["Z=1", "A=2"]}, {"env": (("A", "1"), ("Z", "2"))}, False),
+        ({"Env": ["Z=1", "A=2"]}, {"env": (("A", "2"),)}, False),
+        (
+            {"Mounts": [{"Type": "tmpfs", "Target": "/b"}, {"Type": "tmpfs", "Target": "/a"}]},
+            {"mounts": (Mount("tmpfs", "/a"), Mount("tmpfs", "/b"))},
+            True,
+        ),
+        ({}, {"constraints": ("node.role == manager",)}, True),
+        ({"Args": ["b", "a"]}, {"args": ("a", "b")}, False),
+    ],
+)
+def test_another_order_or_spacing_replaces_no_task(found: dict[str, Any], said: dict[str, Any], stays: bool) -> None:
+    template = {**LIVE["TaskTemplate"], "ContainerSpec": {**CONTAINER, **found}}
+    assert (followed({**LIVE, "TaskTemplate": template}, **said)["TaskTemplate"] == template) is stays

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from skep.model.json import Json, JsonObject
 from skep.model.spec import Rolling, WorkloadSpec
+from skep.planning.constraints import constraint_parts
 from skep.planning.service import CONTROLLER_LABEL, LABELS_LABEL, drift, is_empty, merged_labels, pruned
 
 KEPT_LABEL = "skep.kept"
@@ -21,6 +22,9 @@ _PACE = ("UpdateConfig", "RollbackConfig")
 
 _OPTIONAL = ("RestartPolicy", "StopGracePeriod")
 """Fields of specs that are not sent where the spec leaves them out."""
+
+_UNORDERED = ("Env", "Mounts", "Networks", "Secrets", "Configs", "Constraints", "Ports")
+"""Lists whose order means nothing. A Swarm replaces tasks for another order all the same."""
 
 _USUAL = ("default", "container", "vip")
 """Words for what every service has."""
@@ -91,11 +95,19 @@ def _merged(live: Json, ours: Json, kept: Collection[str], path: str) -> Json:
     for name in dict.fromkeys((*theirs, *mine)):
         where, said, there = f"{path}.{name}", mine.get(name), theirs.get(name)
         is_kept = where in kept or not (name in mine or name in _OPTIONAL)
-        if name in theirs and (name == "Labels" or (is_kept and is_empty(said)) or not drift(said, there)):
+        if name in theirs and (name == "Labels" or (is_kept and is_empty(said)) or _agrees(name, said, there)):
             merged[name] = there
         elif name != "Labels" and not is_empty(part := _said(said, there, kept, where)):
             merged[name] = part
     return merged
+
+
+def _agrees(name: str, said: Json, there: Json) -> bool:
+    if name not in _UNORDERED or not isinstance(said, list) or not isinstance(there, list):
+        return not drift(said, there)
+    if name == "Constraints":
+        return {constraint_parts(str(one)) for one in said} == {constraint_parts(str(one)) for one in there}
+    return len(said) == len(there) and all(any(not drift(each, one) for one in there) for each in said)
 
 
 def _said(said: Json, there: Json, kept: Collection[str], path: str) -> Json:
