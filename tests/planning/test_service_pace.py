@@ -31,6 +31,14 @@ STOPPED = "the one replica is stopped before its successor starts, and away mean
         ({"count": 1}, "without a HealthCheck the one replica is away while its successor starts"),
         ({"count": 1, "mounts": (Mount("volume", "/d", "d"),)}, f"{STOPPED}, since both would write to the same data"),
         ({"count": 1, "ports": (Port(80, 8080, mode="host"),)}, STOPPED),
+        ({"count": 1, "networks": ("host",)}, f"{STOPPED}, since both would listen on the same ports of the host"),
+        ({"count": 1, "networks": ("host",), "health_check": CHECK, "updating": Rolling(1)}, ""),
+        ({"health_check": CHECK, "mounts": (Mount("volume", "/d", "shared"),)}, "1 replica is replaced at a time"),
+        (
+            {"health_check": CHECK, "mounts": (Mount("volume", "/d", "d{{.Task.Slot}}"),)},
+            "1 replica is replaced at a time; each is stopped before its successor starts, "
+            "since both would write to the same data",
+        ),
         ({"restart": Restart(policy="never")}, ""),
         ({"count": 0}, ""),
     ],

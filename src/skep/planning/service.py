@@ -198,8 +198,16 @@ def has_health_check(spec: WorkloadSpec) -> bool:
 
 
 def holds_alone(spec: WorkloadSpec) -> bool:
-    """Whether its one replica writes to what a second one would find in use."""
-    return spec.mode == "replicated" and spec.count == 1 and writes_to_data(spec)
+    """Whether its one replica holds something that a second one would find in use."""
+    return spec.mode == "replicated" and spec.count == 1 and bool(clash_of(spec))
+
+
+def clash_of(spec: WorkloadSpec) -> str:
+    """Why a replica can't run beside its successor, as the end of "both would ..."; empty if it can."""
+    numbered = any(placeholders.NUMBER in placeholders.asked_for(m.source) and not m.read_only for m in spec.mounts)
+    if numbered or (spec.count == 1 and writes_to_data(spec)):
+        return "write to the same data"
+    return "listen on the same ports of the host" if "host" in spec.networks else ""
 
 
 def writes_to_data(spec: WorkloadSpec) -> bool:
@@ -209,7 +217,7 @@ def writes_to_data(spec: WorkloadSpec) -> bool:
 
 def updating_of(spec: WorkloadSpec) -> Rolling:
     """What the spec asks for. Where the old replica holds what the new one needs, there is no surge unasked."""
-    is_unasked = spec.updating.max_surge is None and holds_alone(spec)
+    is_unasked = spec.updating.max_surge is None and bool(clash_of(spec))
     return replace(spec.updating, max_surge=0) if is_unasked else spec.updating
 
 

@@ -1,7 +1,7 @@
 """How a Swarm replaces the replicas of a service, in words, for people who plan it (semantics.md W41, W44)."""
 
 from skep.model.spec import WorkloadSpec
-from skep.planning.service import at_once, has_health_check, holds_alone, pause_s, update_config
+from skep.planning.service import at_once, clash_of, has_health_check, pause_s, update_config
 
 BLIND = "without a HealthCheck "
 """Nobody knows then when a replica serves."""
@@ -22,7 +22,7 @@ def pace(spec: WorkloadSpec) -> str:
 
 def _of_one(spec: WorkloadSpec) -> str:
     if update_config(spec)["Order"] == "stop-first":
-        why = ", since both would write to the same data" if holds_alone(spec) else ""
+        why = f", since both would {clash_of(spec)}" if clash_of(spec) else ""
         return f"the one replica is stopped before its successor starts, and away meanwhile{why}"
     return "" if has_health_check(spec) else f"{BLIND}the one replica is away while its successor starts"
 
@@ -31,4 +31,6 @@ def _of_many(spec: WorkloadSpec) -> str:
     number, wait_s = at_once(spec), spec.updating.min_ready_s or pause_s(spec)
     many, one = ("replicas are", "ones") if number > 1 else ("replica is", "one")
     later = f", the next {one} {wait_s:g} s later" if wait_s else ""
+    if clash_of(spec) and update_config(spec)["Order"] == "stop-first":
+        later += f"; each is stopped before its successor starts, since both would {clash_of(spec)}"
     return f"{'' if has_health_check(spec) else BLIND}{number} {many} replaced at a time{later}"
