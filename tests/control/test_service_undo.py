@@ -12,6 +12,7 @@ from skep.control.service_undo import (
     gone_back,
     is_failing,
     is_mixed,
+    is_stalled,
     serves_in_part,
     template_before,
     until_back,
@@ -140,3 +141,26 @@ def test_the_next_release_waits_for_replicas_that_start(why: str, state: str, ea
         assert clock.monotonic_s() - before_s == waited_s
 
     run(main)
+
+
+@pytest.mark.parametrize(
+    ("why", "tasks", "stalled"),
+    [
+        ("a replica was stopped for a task that does not run", [OLD[1], COMING], True),
+        ("no node fits", [*OLD, replace(COMING, state="pending", error="no suitable node")], True),
+        ("only the placement is new", [replace(task(2, "new"), placement="before"), COMING], True),
+        ("all replicas serve meanwhile", [*OLD, COMING], False),
+        ("the release has started a replica", [OLD[1], COMING, task(3, "new")], False),
+        ("no replica is left to protect", [COMING], False),
+    ],
+)
+def test_an_update_that_started_no_replica_is_stalled(why: str, tasks: Sequence[Task], stalled: bool) -> None:
+    assert is_stalled(replace(WEB, update_state="updating"), tasks) is stalled
+    assert not is_stalled(replace(WEB, update_state="completed"), tasks)
+
+
+def test_a_release_of_constraints_alone_can_be_undone() -> None:
+    spec = {"TaskTemplate": {"Placement": {"Constraints": ["node.labels.x==y"]}}}
+    service = replace(WEB, labels={SERVED_LABEL: "new"}, spec=spec)
+    assert template_before(service, [], {"new": {"TaskTemplate": {"Placement": {}}}}) == "new"
+    assert template_before(service, [], {"new": spec}) == ""

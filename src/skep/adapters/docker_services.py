@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
-from msgspec import Struct
+from msgspec import Struct, json
 
 from skep.adapters import docker_read_swarm as read
 from skep.adapters.docker_errors import service_kind
@@ -31,12 +31,6 @@ class _Remembered(Struct, rename="pascal"):
 
     spec: dict[str, Any]
     previous_spec: dict[str, Any] | None = None
-
-
-class _Made(Struct, rename="pascal"):
-    """A task with the template that it was made of."""
-
-    spec: dict[str, Any]
 
 
 class ServiceCalls:
@@ -88,8 +82,10 @@ class ServiceCalls:
     async def earlier_specs(self, service: str) -> Mapping[str, JsonObject]:
         what = f"read what service {service} was"
         answer = await self._wire.read(what, f"services/{quote(service)}", _Remembered)
-        tasks = await self._wire.read(what, "tasks", list[_Made], filters_query({"service": [service]}))
-        specs: list[dict[str, Any]] = [answer.spec | {"TaskTemplate": task.spec} for task in tasks]
+        tasks = await self._wire.read(what, "tasks", list[read.TaskAnswer], filters_query({"service": [service]}))
+        # Tasks of one template may differ in their placement. The last one wins, so it must be one that found a node.
+        tasks.sort(key=lambda task: (task.status.state == "running", bool(task.node_id), task.created_at))
+        specs: list[dict[str, Any]] = [answer.spec | {"TaskTemplate": json.decode(task.spec)} for task in tasks]
         specs += [answer.previous_spec] if answer.previous_spec else []
         return {read.read_service(read.ServiceAnswer("", spec)).template: spec for spec in specs}
 

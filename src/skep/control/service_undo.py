@@ -40,6 +40,20 @@ def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
     return failed and (service.update_state in UNDONE | {"updating"} or bool(_older(service, tasks)))
 
 
+def is_stalled(service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether an update has started no replica yet, and another update on top of it would stop one more old replica.
+
+    A task that fits no node, pulls its image or waits for its health check has not failed. The Swarm begins each update
+    with any replica, without counting the replicas that the previous update stopped.
+    """
+    made = (service.template, service.placement)
+    newest = [t for t in tasks if t.desired_state in LIVE and (t.template, t.placement) == made]
+    serving = {place_of(t) for t in tasks if t.runs}
+    if service.update_state != "updating" or not serving or any(t.runs for t in newest):
+        return False
+    return any(place_of(t) not in serving or (t.state == "pending" and t.error) for t in newest)
+
+
 def is_mixed(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether a replica has a task that serves, and one of the newest template that does not run yet: another update to
     the same template would stop the former."""
@@ -63,9 +77,15 @@ def template_before(service: Service, tasks: Sequence[Task], known: Mapping[str,
     served, or nobody remembers it."""
     served = service.labels.get(SERVED_LABEL, "")
     if served in known:
-        return served if served != service.template else ""
+        is_other = served != service.template or _placement(known[served]) != _placement(service.spec)
+        return served if is_other else ""
     running = Counter(t.template for t in _older(service, tasks) if t.template in known)
     return running.most_common(1)[0][0] if running else ""
+
+
+def _placement(spec: JsonObject) -> Json:
+    template = spec.get("TaskTemplate")
+    return (template.get("Placement") or None) if isinstance(template, Mapping) else None
 
 
 def _older(service: Service, tasks: Sequence[Task]) -> list[Task]:

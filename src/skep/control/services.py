@@ -476,7 +476,8 @@ class ServiceActuator:
         if found is None:
             return
         await advance(Phase.BEGUN)
-        if UNDONE_LABEL not in found.labels and service_undo.is_failing(found, tasks):
+        is_unfit = service_undo.is_failing(found, tasks) or service_undo.is_stalled(found, tasks)
+        if UNDONE_LABEL not in found.labels and is_unfit:
             counted = service_tasks.counted(self._workload.spec, found, tasks, (), self._clock.wall_s())
             await service_undo.go_back(engine, found, tasks, counted.trouble.text or found.update_message)
         await service_undo.until_back(engine, found, self._clock)
