@@ -9,6 +9,7 @@ import pytest
 from skep.control.service_undo import (
     SERVED_LABEL,
     UNDONE_LABEL,
+    crashes_late,
     gone_back,
     is_failing,
     is_mixed,
@@ -18,6 +19,7 @@ from skep.control.service_undo import (
     until_back,
 )
 from skep.model.engine import Service, Task
+from skep.model.spec import Rolling
 from skep.ports import Engine
 from tests.control.lab import Lab
 from tests.sim.loop import run
@@ -164,3 +166,27 @@ def test_a_release_of_constraints_alone_can_be_undone() -> None:
     service = replace(WEB, labels={SERVED_LABEL: "new"}, spec=spec)
     assert template_before(service, [], {"new": {"TaskTemplate": {"Placement": {}}}}) == "new"
     assert template_before(service, [], {"new": spec}) == ""
+
+
+CRASHED = replace(FAILED, state="failed", error="task: non-zero exit (3)", created_s=11.0)
+
+
+@pytest.mark.parametrize(
+    ("why", "tasks", "updating", "fails"),
+    [
+        ("old replicas are left", [OLD[1], CRASHED], Rolling(), True),
+        ("all are replaced", [task(2, "new"), CRASHED], Rolling(), False),
+        ("it crashed before this update", [*OLD, replace(CRASHED, created_s=9.0)], Rolling(), False),
+        ("its node restarted", [*OLD, replace(CRASHED, error="task: non-zero exit (255)")], Rolling(), False),
+        ("the spec says to continue", [*OLD, CRASHED], Rolling(failure_action="continue"), False),
+        ("the spec tolerates some", [*OLD, CRASHED], Rolling(failure_ratio_max=0.5), False),
+        ("the spec sets the time", [*OLD, CRASHED], Rolling(min_ready_s=2.0), False),
+    ],
+)
+def test_a_late_crash_fails_a_rollout(why: str, tasks: Sequence[Task], updating: Rolling, fails: bool) -> None:
+    assert crashes_late(replace(WEB, update_state="updating", update_began_s=10.0), tasks, updating) is fails
+
+
+def test_a_failed_move_does_not_undo_a_complete_release() -> None:
+    service = replace(WEB, labels={SERVED_LABEL: "old"}, update_began_s=10.0)
+    assert template_before(service, [task(2, "new"), CRASHED], {"old": {}, "new": {}}) == ""

@@ -2,12 +2,14 @@
 
 import json
 from collections.abc import Iterator, Mapping
+from functools import partial
 from typing import Any
 
 import pytest
 
+from tests.e2e.machine import ask
 from tests.e2e.serving import Serving
-from tests.e2e.waiting import phase
+from tests.e2e.waiting import eventually, phase
 from tests.e2e.world import World
 
 pytestmark = pytest.mark.docker
@@ -121,3 +123,22 @@ def test_one_replica_that_writes_to_its_node_is_never_beside_another(world: Worl
     assert "books" not in world.containers()
     skep.apply(json.dumps(books))
     skep.run("workload", "rm", "books", "--wait")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("surge", [0, 1], ids=["stop first", "start first"])
+def test_releases_that_fit_no_node_cost_one_replica_at_most(shop: World, surge: int) -> None:
+    paced = {**SHOP, "Updating": {"MaxSurge": surge, "MaxUnavailable": 1}}
+
+    def waits_for(constraint: str) -> bool:
+        pending = [task for task in ask(shop.manager(), "/tasks") if task["Status"]["State"] == "pending"]
+        return any(task["Spec"]["Placement"].get("Constraints") == [constraint] for task in pending)
+
+    with Serving([shop.socket(machine) for machine in shop.machines()], "shop") as serving:
+        for number in range(3):
+            constraint = f"node.labels.zone=={number}"
+            shop.skep.changes(json.dumps({**paced, "Constraints": [constraint]}))
+            eventually(partial(waits_for, constraint), True)
+        for number in range(2):
+            release(shop, number, "no node has the image")
+        assert serving.least() >= 3

@@ -5,6 +5,7 @@ the next update stops what still serves beside a task that never ran. So the ser
 replicas ran last, and a label that tells why. The next release begins from there.
 """
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
@@ -12,6 +13,7 @@ from skep.control.service_tasks import UNDONE, place_of
 from skep.model.engine import BY_ITSELF, LIVE, Service, Task
 from skep.model.errors import ConflictError
 from skep.model.json import Json, JsonObject
+from skep.model.spec import Rolling
 from skep.ports import Clock, Engine
 
 SERVED_LABEL = "skep.served"
@@ -33,11 +35,24 @@ _STARTING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"}
 
 POLL_S = 0.5
 
+_CRASHED = re.compile(r"non-zero exit \((?!137|143|255)")
+"""The program's own exit. The three codes also come from a container that was killed, or a node that restarted."""
+
 
 def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether tasks of the newest template failed that has not taken the place of the one before."""
     failed = any(t.template == service.template and t.state in BY_ITSELF for t in tasks)
     return failed and (service.update_state in UNDONE | {"updating"} or bool(_older(service, tasks)))
+
+
+def crashes_late(service: Service, tasks: Sequence[Task], updating: Rolling) -> bool:
+    """Whether a new task crashed while old ones are still to be replaced. The Swarm watches a task for 5 s only, and
+    would go on to replace them all. A spec that tolerates failures, or sets that time, is left to the Swarm."""
+    if updating.failure_action == "continue" or updating.failure_ratio_max or updating.min_ready_s is not None:
+        return False
+    made = [t for t in tasks if t.template == service.template and t.created_s >= service.update_began_s]
+    is_rolling = service.update_state == "updating" and bool(_older(service, tasks))
+    return is_rolling and any(_CRASHED.search(t.error) for t in made)
 
 
 def is_stalled(service: Service, tasks: Sequence[Task]) -> bool:
@@ -76,6 +91,8 @@ def template_before(service: Service, tasks: Sequence[Task], known: Mapping[str,
     """What all replicas ran last, or else what most of them run that are of no newer template; empty where nothing ever
     served, or nobody remembers it."""
     served = service.labels.get(SERVED_LABEL, "")
+    if not _older(service, tasks) and any(t.runs and t.created_s < service.update_began_s for t in tasks):
+        served = service.template  # The update only moves replicas, as before a drain: the label is an older one's.
     if served in known:
         is_other = served != service.template or _placement(known[served]) != _placement(service.spec)
         return served if is_other else ""

@@ -343,9 +343,10 @@ class ServiceActuator:
         return Observed((replace(member, drift=(FAILED,), rolled_back=False) if is_left else member,))
 
     async def _is_left(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
-        """Whether the Swarm stopped its last update, and left the service with what has failed. A rollback that it
-        stopped stays so: neither release is known to serve."""
-        if found.update_state != "paused" or UNDONE_LABEL in found.labels:
+        """Whether the Swarm stopped its last update or missed a crash, and left the service with what has failed. A
+        rollback that it stopped stays so: neither release is known to serve."""
+        is_missed = service_undo.crashes_late(found, tasks, self._workload.spec.updating)
+        if not (found.update_state == "paused" or is_missed) or UNDONE_LABEL in found.labels:
             return False
         if self._workload.spec.restart.once or not service_undo.is_failing(found, tasks):
             return False
