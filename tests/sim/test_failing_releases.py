@@ -107,3 +107,21 @@ def test_whatever_becomes_of_a_failed_release_its_next_try_takes_no_more_away(
             assert served(sim) == {"web:1": 3}
 
     run(main, HOUR_S)
+
+
+@pytest.mark.parametrize("count", [3, 7])
+def test_a_failed_release_with_another_count_keeps_the_last_good_one(count: int) -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        async with sim.running():
+            await sim.apply(managers(1), workers(2), GOOD)
+            await sim.converged(60)
+            await sim.apply({**GOOD, "Env": {"EDITION": "second"}})
+            await sim.converged(120)
+            before = running_tasks(sim)
+            await sim.apply({**GOOD, "Image": "web:none", "Count": count})
+            await sim.clock.sleep(90)
+            assert await is_told(sim)
+            assert len(before & running_tasks(sim)) == min(5, count)
+
+    run(main, HOUR_S)

@@ -87,6 +87,12 @@ def _places(tasks: Sequence[Task]) -> Collection[Sequence[Task]]:
     return places.values()
 
 
+def template_serving(service: Service, tasks: Sequence[Task]) -> str:
+    """The service's template if its rollout is over and replicas run it, however many are wanted next; else empty."""
+    is_over = service.update_state in ("", "completed") and not _older(service, tasks)
+    return service.template if is_over and any(t.runs for t in tasks) else ""
+
+
 def template_before(service: Service, tasks: Sequence[Task], known: Mapping[str, JsonObject]) -> str:
     """What all replicas ran last, or else what most of them run that are of no newer template; empty where nothing ever
     served, or nobody remembers it."""

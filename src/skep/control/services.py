@@ -467,7 +467,7 @@ class ServiceActuator:
         is_failed = bool(member.failed) and member.fingerprint == desired.fingerprint
         # What others changed is mended, and nothing is run for it (W54).
         is_tried_again = MOVED in member.drift or (is_failed and entry.reason is Reason.OUTDATED)
-        await self._apply(desired.fingerprint, advance, is_tried_again, serves=member.healthy)
+        await self._apply(desired.fingerprint, advance, is_tried_again)
 
     async def _go_back(self, advance: Advance) -> None:
         """Let what served before a release that fails serve on, and wait until it does: what follows may fail too."""
@@ -483,10 +483,8 @@ class ServiceActuator:
             await service_undo.go_back(engine, found, tasks, counted.trouble.text or found.update_message)
         await service_undo.until_back(engine, found, self._clock)
 
-    async def _apply(
-        self, fingerprint: str, advance: Advance, is_tried_again: bool = False, *, serves: bool = False
-    ) -> None:
-        """Set the whole spec on the service's newest version. `serves`: all replicas run the template that it has."""
+    async def _apply(self, fingerprint: str, advance: Advance, is_tried_again: bool = False) -> None:
+        """Set the whole spec on the service's newest version."""
         workload, engine = self._ready()
         for _ in range(TRIES):
             found = await self._find(engine, workload)
@@ -500,8 +498,9 @@ class ServiceActuator:
             spec = with_login(_on_platforms(own, spec, workload.platforms), workload.login)
             changed = self._changed(replace(found, spec=own), fingerprint)
             is_same = not any(path.startswith("TaskTemplate") for path in changed)
-            is_forced = is_tried_again or (is_same and await self._is_mixed(engine, found))
-            sent = leaving(_over(own, spec, is_forced, found.template if serves else ""), drained)
+            tasks = await engine.tasks({"service": [found.id]})
+            is_forced = is_tried_again or (is_same and service_undo.is_mixed(found, tasks))
+            sent = leaving(_over(own, spec, is_forced, service_undo.template_serving(found, tasks)), drained)
             await advance(Phase.BEGUN)
             try:
                 await engine.update_service(found.id, found.version, sent)
@@ -515,11 +514,6 @@ class ServiceActuator:
                 await self._create(_over(own, spec, is_forced=False), advance)
             return
         raise UnavailableError(f"service {workload.spec.name} changed {TRIES} times while it was being updated")
-
-    @staticmethod
-    async def _is_mixed(engine: Engine, found: Service) -> bool:
-        """Whether the Swarm would stop what serves beside tasks of this very template that do not run yet."""
-        return service_undo.is_mixed(found, await engine.tasks({"service": [found.id]}))
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         """What is left of an earlier life runs on as it is; what else has the name gets the spec at once."""
