@@ -5,8 +5,10 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
+from skep.cli.state import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
+from tests.server.bodies import as_json
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
 
@@ -114,5 +116,39 @@ def test_managers_stay_while_workers_may_need_them() -> None:
         async with sim.running() as core:
             with pytest.raises(RefusedError, match="group/workers"):
                 await core.remove(Key(Kind.GROUP, "managers"), "sim", cascade=False)
+
+    run(main)
+
+
+def test_an_unreadable_older_revision_stops_nothing():
+    def damage(value):
+        whole = msgspec.json.decode(value)
+        whole["body"]["history"][1]["spec"] = BROKEN
+        return msgspec.json.encode(whole)
+
+    async def main():
+        sim = await settled()
+        async with sim.running():
+            for release in "23":
+                await sim.apply(workload("web", 2) | {"Env": {"RELEASE": release}, "StopGrace": 0})
+                await sim.converged(100.0)
+        await change(sim, "spec/workload/web", damage)
+        async with sim.running() as core:
+            await sim.converged(100.0)
+            with pytest.raises(RefusedError, match="revision 2 of workload/web can't be read"):
+                await core.rollback(WEB, 2, "sim")
+            assert "Env.RELEASE removed" in (await core.rollback(WEB, None, "sim")).changed
+
+    run(main)
+
+
+def test_status_gives_the_reason_of_an_unreadable_record():
+    async def main():
+        sim = await settled()
+        await change(sim, "record/workload/web", lambda value: BROKEN)
+        async with sim.running() as core:
+            await sim.clock.sleep(5.0)
+            [web] = [view for view in await core.views() if view.name == "web"]
+            assert "truncated" in state_of(as_json(web)).detail
 
     run(main)

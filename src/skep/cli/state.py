@@ -67,9 +67,9 @@ class State:
 def state_of(view: View) -> State:
     """Ready only when the controller has acted on the newest generation and all is as wanted (W50, W51)."""
     if view["observedGeneration"] < view["generation"]:
-        return State(
-            "Removing" if view["removed"] else "Pending", f"generation {view['generation']} is not looked at yet"
-        )
+        failures = (c["message"] for c in view["conditions"] if c["reason"] in ("LookFailed", "SpecUnreadable"))
+        detail = next(failures, f"generation {view['generation']} is not looked at yet")
+        return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
         return State("Ready", _went_back(view))
     found = {condition["type"]: condition for condition in view["conditions"]}

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Sequence
 
+from skep.control.documents import is_readable
 from skep.control.rollback import same_but_for_count
 from skep.model.state import Revision
 
@@ -27,11 +28,12 @@ def kept(history: Sequence[Revision], most: int, needed: Collection[int]) -> tup
 
 
 def revision_at(history: Sequence[Revision], generation: int) -> Revision | None:
-    """The revision of this generation, or of the template that it had; None where neither is kept.
+    """The revision of this generation, or of the template that it had; None where neither is kept and readable.
 
     What is not kept while older ones are changed no more than the count.
     """
-    return next((r for r in history if r.generation <= generation), None)
+    found = next((r for r in history if r.generation <= generation), None)
+    return found if found is not None and is_readable(found.spec) else None
 
 
 def _is_template(revision: Revision, before: Revision | None) -> bool:

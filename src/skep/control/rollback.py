@@ -6,7 +6,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Literal
 
-from skep.control.documents import SpecDocument, spec_of
+from skep.control.documents import SpecDocument, is_readable, spec_of
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Spec, WorkloadSpec
 from skep.model.state import Desired, Record, Revision
@@ -31,6 +31,8 @@ def revision_to(document: SpecDocument, generation: int | None, complete: Collec
         raise NotFoundError(f"{document.key} has no revision {generation}; it has {kept}")
     if found.removed:
         raise RefusedError(f"revision {generation} of {document.key} is a removal: there is nothing to go back to")
+    if not is_readable(found.spec):
+        raise RefusedError(f"revision {generation} of {document.key} can't be read; choose another from `history`")
     return found
 
 
@@ -50,7 +52,7 @@ def _last_other(document: SpecDocument, complete: Collection[int]) -> Revision:
     that came before it."""
     present, undone = spec_of(document.spec), b""
     for newer, older in pairwise(document.history):
-        if older.removed:
+        if older.removed or not is_readable(older.spec):
             continue
         spec = to_json(sized_like(spec_of(older.spec), present))
         if newer.automatic:

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from skep.control import service_tasks, service_undo
 from skep.control.clusters import ClusterBook, unplaced
-from skep.control.documents import SpecDocument, spec_of
+from skep.control.documents import SpecDocument, readable, spec_of
 from skep.control.fixing import fixed_on_swarm, is_awaited, is_due
 from skep.control.keepers import Keepers
 from skep.control.levels import Resolved
@@ -571,7 +571,7 @@ async def _inherited(
 
 def _grace_before(document: SpecDocument) -> float | None:
     """The StopGrace of the revision before this one."""
-    before = [spec_of(revision.spec) for revision in document.history[1:2]]
+    before = [spec_of(revision.spec) for revision in readable(document.history[1:2])]
     return before[0].stop_grace_s if before and isinstance(before[0], WorkloadSpec) else None
 
 
