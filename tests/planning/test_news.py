@@ -7,6 +7,7 @@ import pytest
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Failure, Ledger, Record
+from skep.planning.conditions import UNSEEN
 from skep.planning.news import News, news
 
 WEB = Key(Kind.WORKLOAD, "web")
@@ -116,3 +117,13 @@ def test_a_release_that_failed_is_told_once_with_its_reason() -> None:
     before, after = record(), replace(record(), conditions=(failed,))
     assert news(before, after, numbered=False, now_s=NOW_S) == (News("RevisionFailed", "No such image: web:9"),)
     assert news(after, after, numbered=False, now_s=NOW_S) == ()
+
+
+@pytest.mark.parametrize(("message", "told"), [("0 of 3", "0 of 3 are known to serve"), (UNSEEN, UNSEEN)])
+def test_silence_is_not_reported_as_an_outage(message, told):
+    after = record(available=False, message=message)
+    silent = Condition(ConditionType.UNREACHABLE, True, "", "no manager answers")
+    after = replace(after, conditions=(*after.conditions, silent))
+    assert News("Unavailable", f"{told}: no manager answers") in news(
+        record(available=True), after, numbered=False, now_s=NOW_S
+    )

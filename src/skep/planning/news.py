@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import Kind
 from skep.model.state import ConditionType, Failure, Record
+from skep.planning.conditions import UNSEEN
 from skep.planning.explain import unplaced
 
 _DEEDS = {
@@ -85,7 +86,8 @@ def _available(before: Record, after: Record) -> Iterator[News]:
     now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)
     if was is not None and now is not None and was.status != now.status:
         away = next((c.message for c in after.conditions if c.type is ConditionType.UNREACHABLE and c.status), "")
-        yield News("Available" if now.status else "Unavailable", f"{now.message} serve{away and f': {away}'}")
+        seen = now.message if now.message == UNSEEN else f"{now.message} {'are known to serve' if away else 'serve'}"
+        yield News("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)
 
 
 def _given_up(before: Record, after: Record) -> Iterator[News]:
