@@ -9,7 +9,7 @@ from skep.model.engine import Service
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject
 from skep.model.leaving import leaving
-from skep.model.spec import WorkloadSpec
+from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.planning.service import FIRST_FORMAT, FORMAT, NO_NAMES, labelled, render
 
 WEB = WorkloadSpec("web", "skep/web:1", 4)
@@ -42,6 +42,18 @@ def test_what_differs_from_the_spec_is_left_for_the_next_update() -> None:
     assert isinstance(labels, dict)
     assert (labels["skep.uid"], labels["skep.fingerprint"]) == ("u2", "")
     assert sent["TaskTemplate"] == live["TaskTemplate"]
+
+
+@pytest.mark.parametrize(
+    "field",
+    [{"health_check": HealthCheck(("CMD", "true"))}, {"stop_grace_s": 0}, {"restart": Restart(attempts_max=3)}],
+    ids=["HealthCheck", "StopGrace", "Restart"],
+)
+def test_a_field_removed_from_the_file_makes_the_service_outdated(field):
+    before = rendered(replace(WEB, **field))
+    live = service(labelled(before[FORMAT], "u1", "of a lost key"))
+    assert taken_over(live, before, "u2", "f2")["Labels"]["skep.fingerprint"] == "f2"
+    assert taken_over(live, rendered(), "u2", "f2")["Labels"]["skep.fingerprint"] == ""
 
 
 def test_an_update_that_is_under_way_is_waited_for() -> None:

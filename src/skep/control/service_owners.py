@@ -17,6 +17,7 @@ from skep.planning.service import (
     UID_LABEL,
     WORKLOAD_LABEL,
     drift,
+    dropped,
     format_kept,
 )
 from skep.ports import Engine
@@ -60,6 +61,7 @@ def taken_over(service: Service, rendered: Mapping[int, JsonObject], uid: str, f
     if service.update_state in ("updating", "rollback_started"):
         raise NotReadyError(f"service {service.name} is being updated, and taken over after that")
     written = format_kept(service.labels, service.labels.get(FINGERPRINT_LABEL, ""))
-    is_current = not drift(rendered[written], returned(service.spec, nodes_left(service.spec)))
+    live = returned(service.spec, nodes_left(service.spec))
+    is_current = not (drift(rendered[written], live) or dropped(rendered[written], live))
     marks = {UID_LABEL: uid, FINGERPRINT_LABEL: fingerprint if is_current else ""}
     return {**service.spec, "Labels": {**service.labels, **marks}}

@@ -415,7 +415,8 @@ class ServiceActuator:
         """Where it is not as wanted; before an adoption, also what stays as it is."""
         wanted = self._written(found, fingerprint)
         if not adoption.is_adopted(found.labels):
-            return services.drift(wanted, found.spec)
+            is_outdated = found.labels.get(FINGERPRINT_LABEL) != fingerprint
+            return services.drift(wanted, found.spec) + (services.dropped(wanted, found.spec) if is_outdated else ())
         said = adoption.said(wanted, self._workload.spec)
         changed = services.drift(adoption.over_adopted(found.spec, said, wanted), found.spec)
         if adoption.KEPT_LABEL in found.labels:

@@ -129,7 +129,8 @@ def format_of_service(
     node of a Swarm could ever run has nothing to restart."""
     own = format_kept(labels, labels.get(FINGERPRINT_LABEL, ""))
     ours = rendered[own]["TaskTemplate"]
-    is_kept = labels.get(FINGERPRINT_LABEL) == wanted or not drift(ours, template)
+    differs = drift(ours, template) or dropped(rendered[own], {"Labels": labels, "TaskTemplate": template})
+    is_kept = labels.get(FINGERPRINT_LABEL) == wanted or not differs
     return own if is_kept and not (own == FIRST_FORMAT and _fits_nowhere(ours)) else FORMAT
 
 
@@ -358,6 +359,25 @@ def drift(ours: Json, live: Json, path: str = "") -> tuple[str, ...]:
     if isinstance(ours, Sequence) and not isinstance(ours, str):
         return _list_drift(ours, live, path)
     return () if ours == live else (path,)
+
+
+def dropped(ours: JsonObject, live: JsonObject) -> tuple[str, ...]:
+    """Paths in the task template that an earlier spec set and `ours` leaves out. `drift` does not report them."""
+    labels = str(_at(live, ("Labels", LABELS_LABEL)) or "").split(",")
+    container = ("TaskTemplate", "ContainerSpec")
+    optional = (
+        ("TaskTemplate", "RestartPolicy"),
+        (*container, "Healthcheck"),
+        (*container, "StopGracePeriod"),
+        *((*container, "Labels", name) for name in labels),
+    )
+    return tuple(".".join(p) for p in optional if _at(ours, p) in (None, {}) and _at(live, p) not in (None, {}))
+
+
+def _at(value: Json, path: Sequence[str]) -> Json:
+    for name in path:
+        value = value.get(name) if isinstance(value, Mapping) else None
+    return value
 
 
 def _list_drift(ours: Sequence[Json], live: Json, path: str) -> tuple[str, ...]:
