@@ -34,6 +34,7 @@ def task(slot: int, template: str, state: str = "running", desired: str = "runni
 OLD = [task(1, "old"), task(2, "old")]
 FAILED = task(1, "new", "rejected", "shutdown")
 COMING = task(1, "new", "ready", "ready")
+UNPLACED = replace(COMING, state="pending", error="no suitable node")
 
 
 @pytest.mark.parametrize(
@@ -149,14 +150,16 @@ def test_the_next_release_waits_for_replicas_that_start(why: str, state: str, ea
     ("why", "tasks", "stalled"),
     [
         ("a replica was stopped for a task that does not run", [OLD[1], COMING], True),
-        ("no node fits", [*OLD, replace(COMING, state="pending", error="no suitable node")], True),
+        ("no node fits", [*OLD, UNPLACED], True),
         ("only the placement is new", [replace(task(2, "new"), placement="before"), COMING], True),
         ("all replicas serve meanwhile", [*OLD, COMING], False),
         ("the release has started a replica", [OLD[1], COMING, task(3, "new")], False),
+        ("nodes fit for some only", [task(1, "old", "shutdown", "shutdown"), UNPLACED, task(3, "new")], True),
+        ("no node fits for an added replica", [UNPLACED, OLD[1], task(3, "new")], False),
         ("no replica is left to protect", [COMING], False),
     ],
 )
-def test_an_update_that_started_no_replica_is_stalled(why: str, tasks: Sequence[Task], stalled: bool) -> None:
+def test_an_update_that_cannot_start_a_replica_is_stalled(why: str, tasks: Sequence[Task], stalled: bool) -> None:
     assert is_stalled(replace(WEB, update_state="updating"), tasks) is stalled
     assert not is_stalled(replace(WEB, update_state="completed"), tasks)
 

@@ -142,3 +142,21 @@ def test_releases_that_fit_no_node_cost_one_replica_at_most(shop: World, surge: 
         for number in range(2):
             release(shop, number, "no node has the image")
         assert serving.least() >= 3
+
+
+@pytest.mark.slow
+def test_losses_of_releases_that_fit_in_part_do_not_add_up(shop: World) -> None:
+    """The manager has memory for one new replica. Undoing that one stops it first, as the spec asks."""
+    memory = ask(shop.manager(), "/info")["MemTotal"] * 2 // 3
+    large = {**SHOP, "Constraints": ["node.role==manager"], "Resources": {"Reservations": {"Memory": memory}}}
+
+    def states(number: str) -> list[str]:
+        live = [task for task in ask(shop.manager(), "/tasks") if task["DesiredState"] == "running"]
+        return sorted(t["Status"]["State"] for t in live if t["Spec"]["ContainerSpec"]["Labels"].get("try") == number)
+
+    with Serving([shop.socket(machine) for machine in shop.machines()], "shop") as serving:
+        for number in "123":
+            shop.skep.changes(json.dumps({**large, "Labels": {"try": number}, "Updating": {"MaxSurge": 0}}))
+            eventually(partial(states, number), ["pending", "running"])
+            assert len(shop.containers()["shop"]) == 3
+        assert serving.least() >= 2

@@ -56,7 +56,7 @@ def crashes_late(service: Service, tasks: Sequence[Task], updating: Rolling) -> 
 
 
 def is_stalled(service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether an update has started no replica yet, and another update on top of it would stop one more old replica.
+    """Whether an update can't start a replica, and another update on top of it would stop one more old replica.
 
     A task that fits no node, pulls its image or waits for its health check has not failed. The Swarm begins each update
     with any replica, without counting the replicas that the previous update stopped.
@@ -64,8 +64,11 @@ def is_stalled(service: Service, tasks: Sequence[Task]) -> bool:
     made = (service.template, service.placement)
     newest = [t for t in tasks if t.desired_state in LIVE and (t.template, t.placement) == made]
     serving = {place_of(t) for t in tasks if t.runs}
-    if service.update_state != "updating" or not serving or any(t.runs for t in newest):
+    if service.update_state != "updating" or not serving:
         return False
+    if any(t.runs for t in newest):
+        stopped = {place_of(t) for t in tasks if (t.template, t.placement) != made} - serving
+        return any(t.state == "pending" and t.error and place_of(t) in stopped for t in newest)
     return any(place_of(t) not in serving or (t.state == "pending" and t.error) for t in newest)
 
 
