@@ -172,3 +172,16 @@ def test_going_global_counts_one_container_for_each_engine() -> None:
         assert (told, len(farm.containers())) == ("create 2 container, keep 1 container", 3)
 
     farmed(body, engines=3)
+
+
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_plan_on_plain_engines_says_that_replicas_stop_first(count: int) -> None:
+    mounts = ["data-{{.Task.Slot}}:/data"]
+
+    async def body(farm: Farm) -> None:
+        await farm.up(count, Mounts=mounts)
+        await farm.clock.sleep(10)
+        (plan,) = await farm.sim.core.plan(_files(workload("web", count, "web:2") | {"Mounts": mounts}))
+        assert any("stopped before its successor starts" in note for note in plan.notes)
+
+    farmed(body)

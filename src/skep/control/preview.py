@@ -14,8 +14,7 @@ from skep.model.request import PLAIN, ApplyOptions
 from skep.model.spec import Key, Kind, Spec, WorkloadSpec
 from skep.model.view import ActionView, PlanView
 from skep.planning.explain import TRIED_AGAIN, explain_action, explain_field, explain_note
-from skep.planning.service import holds_alone
-from skep.planning.service_pace import EVERYWHERE, MADE_ANEW, pace
+from skep.planning.service_pace import EVERYWHERE, MADE_ANEW, pace, pace_on_engines
 from skep.specs.canonical import to_json
 
 
@@ -101,8 +100,10 @@ def _pace(before: SpecDocument, spec: Spec, plan: Plan) -> tuple[str, ...]:
     if isinstance(old, WorkloadSpec) and old.mode != spec.mode and any(a.kind is ActionKind.UPDATE for a in outdated):
         return (MADE_ANEW + (EVERYWHERE if spec.mode == "global" else ""),)
     by_swarm = any(a.kind is ActionKind.UPDATE and any(d.startswith(REPLACING) for d in a.detail) for a in outdated)
-    by_skep = holds_alone(spec) and any(a.kind is not ActionKind.UPDATE for a in outdated)
-    told = pace(spec) if by_swarm or by_skep else ""
+    if any(a.kind is not ActionKind.UPDATE for a in outdated):
+        told = pace_on_engines(spec)
+    else:
+        told = pace(spec) if by_swarm else ""
     return (told,) if told else ()
 
 

@@ -198,11 +198,6 @@ def has_health_check(spec: WorkloadSpec) -> bool:
     return spec.health_check is not None and spec.health_check.test[:1] != ("NONE",)
 
 
-def holds_alone(spec: WorkloadSpec) -> bool:
-    """Whether its one replica holds something that a second one would find in use."""
-    return spec.mode == "replicated" and spec.count == 1 and bool(clash_of(spec))
-
-
 def clash_of(spec: WorkloadSpec) -> str:
     """Why a replica can't run beside its successor, as the end of "both would ..."; empty if it can."""
     numbered = any(placeholders.NUMBER in placeholders.asked_for(m.source) and not m.read_only for m in spec.mounts)

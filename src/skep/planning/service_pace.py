@@ -1,7 +1,7 @@
 """How a Swarm replaces the replicas of a service, in words, for people who plan it (semantics.md W41, W44)."""
 
 from skep.model.spec import WorkloadSpec
-from skep.planning.service import at_once, clash_of, has_health_check, pause_s, update_config
+from skep.planning.service import at_once, clash_of, has_health_check, pause_s, update_config, updating_of
 
 BLIND = "without a HealthCheck "
 """Nobody knows then when a replica serves."""
@@ -18,6 +18,15 @@ def pace(spec: WorkloadSpec) -> str:
     if spec.restart.once or (spec.mode == "replicated" and not spec.count):
         return ""
     return _of_one(spec) if spec.mode == "replicated" and spec.count == 1 else _of_many(spec)
+
+
+def pace_on_engines(spec: WorkloadSpec) -> str:
+    """The note for plain Engines; empty unless a replica must stop before its successor starts."""
+    if spec.restart.once or not clash_of(spec) or updating_of(spec).max_surge:
+        return ""
+    if spec.count == 1:
+        return _of_one(spec)
+    return f"each replica is stopped before its successor starts, since both would {clash_of(spec)}"
 
 
 def _of_one(spec: WorkloadSpec) -> str:
