@@ -32,6 +32,15 @@ stop() {
   rm -f "$1"
 }
 
+# Stops the server of scripts/up if its pid file and log were deleted with the state directory.
+stop_server_without_log() {
+  local pid
+  pid=$(sed -nE 's/.*"pid": ([0-9]+).*/\1/p' "$SKEP_STATE_DIR/lock" 2>/dev/null) || return 0
+  [[ $(readlink "/proc/$pid/fd/1") == "$(realpath "$SKEP_STATE_DIR")/serve.log (deleted)" ]] || return 0
+  echo "$pid" >"$SKEP_STATE_DIR/serve.pid"
+  stop "$SKEP_STATE_DIR/serve.pid" serve 10
+}
+
 # --- the Engine of this host ------------------------------------------------------------------------------------
 
 # ask_engine HOST FIELD: a field of the Engine's /info.

@@ -345,6 +345,21 @@ def test_down_tells_truthfully_what_stays(tmp_path: Path, files: list[str], told
     assert sorted(str(one.relative_to(state)) for one in state.rglob("*") if one.is_file()) == files
 
 
+@pytest.mark.parametrize(("log", "told"), [("serve.log", "stopped"), ("other.log", "runs")])
+def test_the_server_of_up_is_found_after_its_files_were_deleted(tmp_path: Path, log: str, told: str) -> None:
+    code = f"""
+        cd "$SKEP_STATE_DIR"
+        (exec -a serve sleep 60) >{log} 2>&1 &
+        echo $! >pid
+        wait_for 30 grep -q ^sleep /proc/$!/comm
+        rm {log}
+        printf '{{"pid": %d, "since": 1}}' $! >lock
+        stop_server_without_log
+        if alive pid serve; then echo runs; kill $!; else echo stopped; fi
+    """
+    assert bash(code, SKEP_STATE_DIR=str(tmp_path)).stdout.strip() == told
+
+
 def test_down_names_the_links_to_infrakits_programs_too(tmp_path: Path) -> None:
     (tmp_path / "checkout" / "build").mkdir(parents=True)
     assert _down(tmp_path, []).stdout.endswith("the installed packages and the folders .venv and build.\n")

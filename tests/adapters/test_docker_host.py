@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker_host import check_for_machines, find_engine, host_tls, is_local, own_socket
+from skep.adapters.docker_host import check_for_machines, find_engine, host_tls, is_local
 from skep.model.cluster import TlsFiles
 from skep.model.engine import EngineInfo
 from skep.model.errors import NotFoundError, RefusedError
@@ -55,8 +55,9 @@ def test_a_broken_context_is_named(tmp_path: Path) -> None:
         find(tmp_path, DOCKER_CONTEXT="gone")
 
 
-def test_an_own_engine_is_found_last(tmp_path: Path) -> None:
-    path = own_socket(tmp_path / "state")
+@pytest.mark.parametrize("folder", ["state-engine", "state/engine"])
+def test_an_own_engine_is_found_last(tmp_path: Path, folder: str) -> None:
+    path = tmp_path / folder / "docker.sock"
     path.parent.mkdir(parents=True)
     with socket.socket(socket.AF_UNIX) as server:
         server.bind(str(path))

@@ -17,9 +17,9 @@ CONNECT_TIMEOUT_S = 1.0
 """A socket of the same host takes a connection at once, or nobody listens."""
 
 
-def own_socket(state_dir: Path) -> Path:
-    """Where the engine that skep starts for itself listens."""
-    return state_dir / "engine" / "docker.sock"
+def own_sockets(state_dir: Path) -> tuple[Path, Path]:
+    """Sockets of the engine that scripts/up starts: beside the state directory, or inside it as in release 0.1.0."""
+    return Path(f"{state_dir}-engine") / "docker.sock", state_dir / "engine" / "docker.sock"
 
 
 def find_engine(
@@ -32,7 +32,7 @@ def find_engine(
     chosen = explicit or environ.get("DOCKER_HOST", "") or _context_endpoint(environ, home)
     if chosen:
         return chosen
-    sockets = [default_socket, own_socket(state_dir)]
+    sockets = [default_socket, *own_sockets(state_dir)]
     for path in sockets:
         if _listens(path):
             return f"unix://{path}"
