@@ -6,7 +6,8 @@ from skep.adapters.store_memory import MemoryStore
 from skep.control.records import RESTORED_PATH
 from skep.model.cluster import StaticCluster
 from skep.model.spec import Key
-from tests.sim.controller import Simulation, managers, simulation, workers, workload
+from skep.specs.source import SourceFile
+from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
 from tests.sim.loop import run
 from tests.sim.test_lost_clusters import there
 
@@ -152,3 +153,25 @@ def test_what_came_after_it_runs_on(after: tuple[dict[str, object], ...]) -> Non
         assert not sim.world.violations
 
     run(main, 20_000.0)
+
+
+@pytest.mark.parametrize(("image", "effect"), [("web:1", "replace"), ("web:2", "keep")], ids=["older", "newer"])
+def test_applying_either_file_ends_the_hold_as_planned(image, effect):
+    async def main():
+        sim = simulation(1)
+        async with sim.running():
+            await sim.apply(*BEFORE)
+            await sim.converged(120)
+            copy = await backup(sim)
+            await sim.apply(workload(count=5, image="web:2"))
+            await sim.converged(300)
+        before, sim.store = there(sim), copy
+        async with sim.running() as core:
+            await sim.clock.sleep(30)
+            [plan] = await core.plan([SourceFile("sim", texts([workload(count=5, image=image)]))])
+            assert [(one.effect, one.count) for one in plan.effects] == [(effect, 5)]
+            await sim.apply(workload(count=5, image=image))
+            await sim.converged(300)
+            assert (there(sim) == before) == (effect == "keep")
+
+    run(main, 10_000.0)

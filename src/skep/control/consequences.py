@@ -7,7 +7,7 @@ from skep.control import groups
 from skep.control.documents import SpecDocument, spec_of
 from skep.control.pauses import as_begun, as_settled
 from skep.control.present import ReadRecord
-from skep.control.reconcile import Seen
+from skep.control.reconcile import Seen, differs_from_backup
 from skep.control.retention import revision_at
 from skep.control.topology import Topology
 from skep.model.spec import GroupSpec, Key, Spec, WorkloadSpec
@@ -38,9 +38,16 @@ class Consequences:
             return ()
         if isinstance(after, GroupSpec):
             return await self._of_group(before, after, seen)
+        if self.is_unaccounted(after.key):
+            return ()
         effects = await self._of_workload(before, after, seen)
         may_roll = resolve and "@" not in after.image and not _pause(before)
         return _kept_unless("resolve", effects) if may_roll else effects
+
+    def is_unaccounted(self, key: Key) -> bool:
+        """Whether the members follow a spec that the restored history lacks."""
+        seen = self._seen(key)
+        return seen is not None and differs_from_backup(seen.desired)
 
     async def of_removal(self, document: SpecDocument) -> tuple[EffectView, ...]:
         """What goes with the key."""

@@ -31,7 +31,7 @@ from skep.control.levels import Level
 from skep.control.machines import Machines
 from skep.control.moment import Now
 from skep.control.preview import Preview
-from skep.control.reconcile import Reconciler, Seen
+from skep.control.reconcile import Reconciler, Seen, differs_from_backup
 from skep.control.records import Records
 from skep.control.recovery import Recovery
 from skep.control.revisions import history_view, shown_spec
@@ -119,7 +119,7 @@ class Core:
             world.clock,
             lambda: f"{world.rng.getrandbits(64):016x}",
             world.hub.wake,
-            self._has_failed,
+            self._awaits_apply,
             self._harm,
             Clashes(self._catalog, self._topology, world.plugins, world.static),
             self._consequences,
@@ -256,7 +256,7 @@ class Core:
         specs = [p.spec for p in await self._intake.read(files, options.kind)]
         there = {document.key for document in await self._catalog.list()}
         await self._refresh(*(spec.key for spec in specs if spec.key in there))
-        return await Preview(self._catalog, self._running, self._consequences, self._has_failed).plan(specs, options)
+        return await Preview(self._catalog, self._running, self._consequences, self._awaits_apply).plan(specs, options)
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
         return tuple(str(p.spec.key) for p in await self._intake.read(files))
@@ -293,8 +293,8 @@ class Core:
         if pretend:
             await self._harm.refuse([spec])
             return
-        has_failed = any(failure.count for failure in (await self._record(spec.key)).ledger.failures)
-        await self._intake.take(spec, who, again=has_failed)
+        awaits_apply = any(failure.count for failure in (await self._record(spec.key)).ledger.failures)
+        await self._intake.take(spec, who, again=awaits_apply)
         await self._journal.flush()
 
     async def document(self, key: Key) -> SpecDocument | None:
@@ -374,9 +374,11 @@ class Core:
         """The last look; None before there was one."""
         return self._reconcilers[key.kind].seen(key) if key.kind in self._reconcilers else None
 
-    def _has_failed(self, key: Key) -> bool:
+    def _awaits_apply(self, key: Key) -> bool:
         seen = self._seen(key)
-        return seen is not None and any(n.kind is NoteKind.REVISION_FAILED for n in seen.plan.notes)
+        if seen is None:
+            return False
+        return differs_from_backup(seen.desired) or any(n.kind is NoteKind.REVISION_FAILED for n in seen.plan.notes)
 
     def _now(self) -> Now:
         return Now(self._world.clock.monotonic_s(), self._world.clock.wall_s())

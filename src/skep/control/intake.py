@@ -39,8 +39,8 @@ RESOLVED_AGAIN = "image resolved again"
 class Intake:
     """All writing of specs. `wake` is called for each key that changed.
 
-    `has_failed` tells whether the cluster has given up a key's revision: then the same spec is a new one, to be tried
-    again.
+    `awaits_apply` tells whether a key's release has failed, or its members differ from a restored backup. Applying the
+    same spec then makes a new generation.
     """
 
     def __init__(
@@ -52,14 +52,14 @@ class Intake:
         clock: Clock,
         uid: Callable[[], str],
         wake: Callable[[Key], None],
-        has_failed: Callable[[Key], bool],
+        awaits_apply: Callable[[Key], bool],
         harm: Harm,
         clashes: Clashes,
         consequences: Consequences,
     ) -> None:
         self._catalog, self._topology, self._validator, self._harm = catalog, topology, validator, harm
         self._journal, self._clock, self._uid, self._wake = journal, clock, uid, wake
-        self._has_failed, self._clashes, self._consequences = has_failed, clashes, consequences
+        self._awaits_apply, self._clashes, self._consequences = awaits_apply, clashes, consequences
 
     async def read(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[ParsedSpec, ...]:
         """Parsed, checked by the plugins and against what is there. InvalidError and RefusedError name every fault.
@@ -123,7 +123,7 @@ class Intake:
         resolve: bool = False,
         only: int | None = None,
     ) -> ChangeView:
-        text, again = to_json(spec), again or self._has_failed(spec.key)
+        text, again = to_json(spec), again or self._awaits_apply(spec.key)
         for _ in range(TRIES):
             before = await self._catalog.get(spec.key)
             earlier = before or await self._catalog.before(spec.key)

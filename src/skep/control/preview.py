@@ -26,17 +26,17 @@ class Preview:
         catalog: Catalog,
         reconciler: Callable[[Kind], Reconciler],
         consequences: Consequences,
-        has_failed: Callable[[Key], bool],
+        awaits_apply: Callable[[Key], bool],
     ) -> None:
-        """`has_failed`: as of Intake, for the same spec would be a new generation then."""
+        """`awaits_apply`: as of Intake, for the same spec would be a new generation then."""
         self._catalog, self._reconciler = catalog, reconciler
-        self._consequences, self._has_failed = consequences, has_failed
+        self._consequences, self._awaits_apply = consequences, awaits_apply
 
     async def plan(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """One plan for each spec, as if all of them had been accepted."""
         there = {d.key: d for d in await self._catalog.list()}
         wanted = {
-            s.key: _as_if(s, await self._catalog.before(s.key), options, again=self._has_failed(s.key)) for s in specs
+            s.key: _as_if(s, await self._catalog.before(s.key), options, again=self._awaits_apply(s.key)) for s in specs
         }
         world = tuple({**there, **wanted}.values())
         return tuple([await self._one(wanted[s.key], there.get(s.key), world) for s in specs])
@@ -53,12 +53,14 @@ class Preview:
         earlier = before or await self._catalog.before(wanted.key)
         spec = spec_of(wanted.spec)
         resolve = wanted.resolve == wanted.generation
-        is_found = any(before is None or member.foreign for member in observed.members)
+        is_found = self._consequences.is_unaccounted(wanted.key) or any(
+            before is None or member.foreign for member in observed.members
+        )
         if is_found:
             effects = of_found(desired, observed, spec)
         else:
             effects = await self._consequences.of(earlier, spec, resolve=resolve)
-        is_retried = not other and change == "configured" and self._has_failed(wanted.key)
+        is_retried = not (other or is_found) and change == "configured" and self._awaits_apply(wanted.key)
         return PlanView(
             str(wanted.key),
             change,

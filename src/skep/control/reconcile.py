@@ -179,7 +179,7 @@ class Reconciler:
         """Plan, write it down, and begin."""
         desired, observed, record, key = look.desired, look.observed, resolved.record, resolved.desired.key
         plan = self._planned(desired, observed, settled.ledger)
-        if desired.hold == _newer_than_the_backup(key):
+        if differs_from_backup(desired):
             kept = tuple(a for a in plan.actions if a.kind in (ActionKind.START, ActionKind.ADOPT))
             plan = replace(plan, actions=kept, notes=(Note(NoteKind.HELD, detail=desired.hold),))
         ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._request, self._clock.wall_s())
@@ -348,6 +348,11 @@ def _tell_numbers(desired: Desired, observed: Observed, ledger: Ledger, plan: Pl
 def _sooner(one_s: float | None, other_s: float | None) -> float | None:
     waits = [s for s in (one_s, other_s) if s is not None]
     return min(waits) if waits else None
+
+
+def differs_from_backup(desired: Desired) -> bool:
+    """Whether the key is on hold because its members may be newer than the restored backup."""
+    return desired.hold == _newer_than_the_backup(desired.key)
 
 
 def _newer_than_the_backup(key: Key) -> str:
