@@ -109,3 +109,9 @@ def test_a_service_is_removed_once_its_containers_have_stopped(services: tuple[S
         assert swarm.looks == 3
 
     run(main)
+
+
+@pytest.mark.parametrize(("began_s", "text"), [(98.0, EXIT), (99.5, "")])
+def test_a_rollout_shows_no_error_from_before_it_began(began_s, text):
+    rolling = replace(SERVICE, update_state="updating", update_began_s=began_s)
+    assert counted(WEB, rolling, [ended("t1", "new", "failed", EXIT)], [], 100.0).trouble.text == text

@@ -221,7 +221,9 @@ def _trouble(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], wall_s
     told: dict[Place, list[Task]] = {}
     newest = _template_of_release(service, tasks)
     for task in sorted(tasks, key=lambda t: t.created_s):
-        if task.template in ("", newest):
+        # A template that comes back has tasks from its earlier time.
+        is_past = service.update_state == "updating" and task.state in ENDED and task.since_s < service.update_began_s
+        if task.template in ("", newest) and not is_past:
             told.setdefault(place_of(task), []).append(_with_reason(spec, task))
     return trouble_of(told, wall_s, spec.restart.window_s)
 
