@@ -180,7 +180,10 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
 
         assert await apply("web:1", 0) == 1
         refused: list[tuple[Awaitable[object], str]] = [
-            (apply("web:2", 0), r"workload/web is at generation 1 by bob: the sale; it was not to be there"),
+            (
+                apply("web:2", 0),
+                r"workload/web is at generation 1 by bob: the sale; generation 0 requires that it does not exist",
+            ),
             (apply("web:2", 4), r"workload/web is at generation 1 by bob: the sale; generation 4 was asked for"),
             (desk.intake.scale(WEB, 9, "ann", if_generation=2), "is at generation 1"),
             (desk.intake.rollback(WEB, None, "ann", if_generation=2), "is at generation 1"),

@@ -29,7 +29,7 @@ R, A = Reason, ActionKind
             Action(A.UPDATE, R.DRIFTED, None, "m1", ("image web:2",)),
             "update machine m1: it lacks what Images names, or has another build of it (image web:2)",
         ),
-        (Kind.GROUP, Action(A.ADOPT, R.DRIFTED, None, "m1"), "adopt machine m1: it is there already, made by others"),
+        (Kind.GROUP, Action(A.ADOPT, R.DRIFTED, None, "m1"), "adopt machine m1: it exists already"),
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.OUTDATED, "s", "s1", ("Image", "Count")),

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 MEMBERS_MAX = 10
 """Members that are named in one line; `-o json` has all."""
 
+UNLESS_FOUND = " (fewer if some still run from a lost state)"
+"""Apply stores a new key without asking an engine for its members; plan does ask."""
+
 
 def reasoned(body: dict[str, Any], why: str, if_generation: int | None = None) -> dict[str, Any]:
     """The body, with why it is sent and on which condition, where either was said."""
@@ -57,7 +60,8 @@ def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], su
     header, *told = lines
     below = [line for row, one in zip(told, changes, strict=True) for line in (row, *details(one))]
     is_other = any(one["change"] != "unchanged" for one in changes)
-    return [header, *below, *([total(changes)] if summed and is_other else [])]
+    is_new = any(one["change"] == "created" and one.get("effects") for one in changes)
+    return [header, *below, *([total(changes) + UNLESS_FOUND * is_new] if summed and is_other else [])]
 
 
 def details(one: Told) -> list[str]:

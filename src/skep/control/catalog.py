@@ -262,7 +262,7 @@ def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> 
     if document.generation != wanted:
         last = document.history[0] if document.history else None
         by = f" by {last.who}" + (f": {last.why}" if last.why else "") if last else ""
-        asked = f"generation {wanted} was asked for" if wanted else "it was not to be there"
+        asked = f"generation {wanted} was asked for" if wanted else "generation 0 requires that it does not exist"
         raise OtherGenerationError(
             f"{key} is at generation {document.generation}{by}; {asked}, and nothing was changed"
         )

@@ -37,7 +37,7 @@ _ENDED = "it has ended, and its number has a later one or none"
 AS_BEFORE = "as before the roll, of which nothing is available yet"
 """What is made of the settled template, and why."""
 
-_ADOPTED = "it is there already, made by others"
+_ADOPTED = "it exists already"
 
 _INCOMPLETE = "it lacks what Images names, or has another build of it"
 """Of a machine (Reason.DRIFTED): the spec may have changed, or an image on this host."""
@@ -60,7 +60,7 @@ _NOTES = {
     NoteKind.WAITING_FOR_QUORUM: "waiting for the managers' quorum",
     NoteKind.PAUSED: "the roll-out is paused",
     NoteKind.ROLL_REFUSED: "the newest spec can't be carried out",
-    NoteKind.REVISION_FAILED: "this release failed (apply another, or use skep workload retry)",
+    NoteKind.REVISION_FAILED: "this release failed (apply another, or use skep workload rollback or retry)",
     NoteKind.REMEDIATION_RESTRICTED: "too many are unhealthy at once, so none is replaced",
     NoteKind.SOURCE_SILENT: "waiting for an answer",
     NoteKind.BACKING_OFF: "will be tried again",
