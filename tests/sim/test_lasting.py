@@ -111,3 +111,21 @@ def test_w49_a_count_that_is_waited_for_is_reached_while_a_roll_waits(count: int
         assert not wrong_in_containers(farm.world, farm.wanted)
 
     farmed(body, engines=2)
+
+
+@pytest.mark.parametrize("fault", ["stop", "vanish"])
+def test_a_wait_after_a_lost_machine_outlasts_the_swarms_heartbeats(fault):
+    async def main():
+        sim = simulation(1)
+        async with sim.running():
+            await sim.apply(managers(1), workers(3), workload("web", 4))
+            await sim.converged(120)
+            await sim.apply(workers(2))
+            await sim.converged(120)
+            assert await waited(sim) < 5
+            getattr(sim.world, fault)(sim.world.group("workers")[0])
+            await sim.clock.sleep(POLL_S)
+            assert await waited(sim) > 15
+            assert sim.world.running("web") == 4
+
+    run(main, HOUR_S)

@@ -41,7 +41,7 @@ from skep.control.services import SwarmWorkloads
 from skep.control.surroundings import Groups, Standing
 from skep.control.topology import Topology
 from skep.control.validate import Validator
-from skep.control.views import described, key_view
+from skep.control.views import after_losses, described, key_view
 from skep.control.watch import Watch
 from skep.control.workloads import Workloads
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
@@ -353,7 +353,9 @@ class Core:
         documents = await self._catalog.list(kind)
         if fresh:
             await self._refresh(*(d.key for d in documents))
-        return await self._board.listed(documents, self._world.clock.monotonic_s())
+        listed = await self._board.listed(documents, self._world.clock.monotonic_s())
+        losses = self._running(Kind.GROUP).recent_losses() if documents else {}
+        return replace(listed, views=[after_losses(view, losses) for view in listed.views]) if losses else listed
 
     async def _shown(self, document: SpecDocument) -> tuple[KeyView, float | None]:
         seen = self._running(document.key.kind).seen(document.key)
@@ -368,7 +370,8 @@ class Core:
         document = await self._catalog.require(key)
         await self._refresh(key)
         seen, record = self._running(key.kind).seen(key), await self._record(key)
-        return await described(await self._key_view(document), seen, record, self._now())
+        view = after_losses(await self._key_view(document), self._running(Kind.GROUP).recent_losses())
+        return await described(view, seen, record, self._now())
 
     def _seen(self, key: Key) -> Seen | None:
         """The last look; None before there was one."""

@@ -25,7 +25,7 @@ from skep.control.sickness import Sickness
 from skep.model.errors import BugError, SkepError, StaleTermError
 from skep.model.plan import ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key
-from skep.model.state import Desired, Entry, Ledger, Member, Observed, Phase, Record
+from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
 from skep.planning.check import check_plan
 from skep.planning.conditions import conditions, is_converged, is_over
 from skep.planning.dry_run import unhurried
@@ -42,6 +42,9 @@ log = structlog.get_logger()
 
 OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reason.REMOVED})
 """Why members go or change where the spec is older than they are."""
+
+LOSS_NOTICED_S = 20.0
+"""A Swarm lists the tasks of a dead node as running until it has missed three heartbeats, 5 s apart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +118,7 @@ class Reconciler:
         self._seen: dict[Key, Seen] = {}
         self._troubles: dict[Key, str] = {}
         self._rests: dict[Key, _Rest] = {}
+        self._lost_s: dict[str, float] = {}
         self._drains = Drains(records, self._last_look, clock)
 
     def trouble(self, key: Key) -> str:
@@ -123,6 +127,21 @@ class Reconciler:
 
     def seen(self, key: Key) -> Seen | None:
         return self._seen.get(key)
+
+    def recent_losses(self) -> Mapping[str, float]:
+        """Clusters that just lost a machine, each with the seconds until its Swarm must have noticed."""
+        since_s = self._clock.monotonic_s() - LOSS_NOTICED_S
+        return {cluster: at_s - since_s for cluster, at_s in self._lost_s.items() if at_s > since_s}
+
+    def _note_losses(self, resolved: Resolved, listed: Observed) -> None:
+        """A machine that skep removes is no loss: it was drained first."""
+        seen = self._seen.get(resolved.desired.key)
+        if seen is None or resolved.desired.role is None or EVERYTHING in listed.silent:
+            return
+        running = {m.id for m in listed.members if m.life is Life.RUNNING}
+        handled = {entry.member for entry in resolved.record.ledger.entries}
+        if {m.id for m in seen.observed.members if m.life is Life.RUNNING} - running - handled:
+            self._lost_s[resolved.cluster] = self._clock.monotonic_s()
 
     def _last_look(self, key: Key) -> tuple[Desired, Observed] | None:
         seen = self._seen.get(key)
@@ -157,6 +176,7 @@ class Reconciler:
             self._saw_nothing_new(resolved)
             await self._journal.flush()
             return Turn(resolved.poll_s, rested=True)
+        self._note_losses(resolved, listed)
         if record.observed_generation != document.generation:
             record = replace(record, ledger=ledgers.forgive(record.ledger))
         observed, settled, outcomes = self._looked(desired, listed, record.ledger, before)

@@ -1,5 +1,6 @@
 """Reading: what people are shown of a key, from its spec, its record and the last look at it. Never acts."""
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from skep.control.container_views import outlook_of, with_containers
@@ -50,6 +51,13 @@ def key_view(document: SpecDocument, record: Record, seen: Seen | None, now: Now
         unread = Condition(ConditionType.WAITING, True, "SpecUnreadable", document.fault, now.wall_s)
         return replace(view, converged=False, conditions=(unread,), waiting=(document.fault,))
     return _in_trouble(view, trouble, now) if trouble else view
+
+
+def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
+    """A workload is unproven while its Swarm may still count the replicas of a lost machine."""
+    if view.kind != Kind.WORKLOAD.value or not view.converged or not view.current or view.cluster not in losses:
+        return view
+    return replace(view, unproven_s=max(view.unproven_s, losses[view.cluster]))
 
 
 def _in_trouble(view: KeyView, trouble: str, now: Now) -> KeyView:
