@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.control.service_undo import SERVED_LABEL
 from tests.e2e.machine import docker
 from tests.e2e.specs import QUICKSTART_CENSUS
 from tests.e2e.waiting import eventually, phase
@@ -13,7 +14,13 @@ pytestmark = pytest.mark.docker
 def spec(world: World) -> object:
     """What the service of `web` is asked to be; None while there is none."""
     service = world.services().get("web")
-    return service and service["Spec"]
+    return service and declared(service)
+
+
+def declared(service):
+    """The spec without the undo target, which skep may note with any update."""
+    labels = {name: value for name, value in service["Spec"]["Labels"].items() if name != SERVED_LABEL}
+    return {**service["Spec"], "Labels": labels}
 
 
 @pytest.mark.parametrize(
@@ -29,7 +36,7 @@ def test_a_service_that_was_changed_by_hand_is_as_its_spec_says_again(world: Wor
     before = world.services()["web"]
     with phase(f"service update {' '.join(change)} by hand: to 5 running as before"):
         docker(world.manager(), "service", "update", "--detach", *change, "web")
-        eventually(lambda: spec(world), before["Spec"])
+        eventually(lambda: spec(world), declared(before))
         eventually(world.census, QUICKSTART_CENSUS)
         world.skep.await_converged()
     after = world.services()["web"]
@@ -41,7 +48,7 @@ def test_a_service_that_was_removed_by_hand_is_made_again(world: World) -> None:
     before = world.services()["web"]
     with phase("service rm by hand: to 5 running again"):
         docker(world.manager(), "service", "rm", "web")
-        eventually(lambda: spec(world), before["Spec"])
+        eventually(lambda: spec(world), declared(before))
         eventually(world.census, QUICKSTART_CENSUS)
         world.skep.await_converged()
     assert world.services()["web"]["ID"] != before["ID"]
