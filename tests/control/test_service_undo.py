@@ -8,7 +8,6 @@ import pytest
 
 from skep.control.service_undo import (
     SERVED_LABEL,
-    UNDONE_LABEL,
     crashes_late,
     gone_back,
     is_failing,
@@ -19,6 +18,7 @@ from skep.control.service_undo import (
     until_back,
 )
 from skep.model.engine import Service, Task
+from skep.model.leaving import UNDONE_LABEL
 from skep.model.spec import Rolling
 from skep.ports import Engine
 from tests.control.lab import Lab

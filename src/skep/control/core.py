@@ -293,8 +293,8 @@ class Core:
         if pretend:
             await self._harm.refuse([spec])
             return
-        awaits_apply = any(failure.count for failure in (await self._record(spec.key)).ledger.failures)
-        await self._intake.take(spec, who, again=awaits_apply)
+        has_failed = any(failure.count for failure in (await self._record(spec.key)).ledger.failures)
+        await self._intake.take(spec, who, again=has_failed)
         await self._journal.flush()
 
     async def document(self, key: Key) -> SpecDocument | None:

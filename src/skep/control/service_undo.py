@@ -13,14 +13,12 @@ from skep.control.service_tasks import UNDONE, place_of
 from skep.model.engine import BY_ITSELF, LIVE, Service, Task
 from skep.model.errors import ConflictError
 from skep.model.json import Json, JsonObject
+from skep.model.leaving import UNDONE_LABEL
 from skep.model.spec import Rolling
 from skep.ports import Clock, Engine
 
 SERVED_LABEL = "skep.served"
 """On the service: the template that all its replicas ran when a newer one was sent."""
-
-UNDONE_LABEL = "skep.undone"
-"""On the service while it has its earlier template again: why the newest release failed."""
 
 REASON_MAX = 500
 """Characters of a reason that are kept."""

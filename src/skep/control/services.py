@@ -17,7 +17,7 @@ from skep.control.service_logins import MarkOfLogin, is_renewed, no_logins, with
 from skep.control.service_owners import Owner, taken_over
 from skep.control.service_tasks import Counted
 from skep.control.service_trouble import kind_of
-from skep.control.service_undo import SERVED_LABEL, UNDONE_LABEL
+from skep.control.service_undo import SERVED_LABEL
 from skep.control.surroundings import Surroundings, is_newer
 from skep.control.topology import Place, Topology
 from skep.model.engine import Service, Task
@@ -31,7 +31,7 @@ from skep.model.errors import (
     UnavailableError,
 )
 from skep.model.json import Json, JsonObject
-from skep.model.leaving import leaving, nodes_left, returned
+from skep.model.leaving import UNDONE_LABEL, leaving, nodes_left, returned
 from skep.model.plan import NoteKind, Reason
 from skep.model.platform import hosts
 from skep.model.spec import WorkloadSpec

@@ -17,7 +17,7 @@ LEAVING_LABEL = "skep.leaving"
 """On such a service: the IDs of the nodes, and its own UpdateConfig, as JSON."""
 
 UNDONE_LABEL = "skep.undone"
-"""On a service that has its earlier template again, after a failed release."""
+"""On a service that has its earlier template again: why the newest release failed."""
 
 PAUSE_NS = 5_000_000_000
 """As long as a Swarm watches a new task."""
