@@ -19,8 +19,8 @@ from pathlib import Path
 
 from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
 
-from skep.server.api import create_api
-from skep.server.serving import ApiServer
+from skep.api.app import create_api
+from skep.api.server import ApiServer
 
 ROUNDS = 31
 RATIO_MAX = 2.0

@@ -17,20 +17,20 @@ from pathlib import Path
 
 import structlog
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngines
-from skep.adapters.secrets import KEY_FILE, StoredSecrets
-from skep.adapters.store_sqlite import SqliteStore
-from skep.control.clusters import ClusterBook
-from skep.control.core import Core, Options, World
-from skep.control.endpoints import EngineBook
-from skep.control.hub import Hub
+from skep.clock import SystemClock
+from skep.controller.clusters import ClusterBook
+from skep.controller.control_plane import Core, Options, World
+from skep.controller.engines import EngineBook
+from skep.controller.event_watch import Hub
+from skep.docker.engine import DockerEngines
 from skep.model.machine import InstanceSpec
 from skep.plugins.file import FileInstances
-from skep.plugins.flavor_vanilla import VanillaFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
 from skep.plugins.simulator import SimulatorInstances
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
+from skep.store.sqlite import SqliteStore
+from skep.store.state_dir import KEY_FILE, StoredSecrets
 
 ROUNDS = 5
 MANY, FEW = 500, 20

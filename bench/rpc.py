@@ -18,7 +18,7 @@ from pathlib import Path
 import structlog
 
 from bench.group import told, until
-from skep.adapters.plugin_folder import PluginFolder
+from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec
 from skep.model.spec import Allocation

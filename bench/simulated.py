@@ -14,17 +14,17 @@ from tests.sim.controller import PlainSecrets
 from tests.sim.loop import SimClock
 from tests.sim.world import World as Simulated
 
-from skep.adapters.garbage import keep_pauses_short, small_steps
-from skep.adapters.store_sqlite import SqliteStore
-from skep.control.clusters import ClusterBook
-from skep.control.core import Core, Options, World
-from skep.control.endpoints import EngineBook
-from skep.control.hub import Hub
-from skep.model.cluster import StaticCluster
+from skep.api.app import create_api
+from skep.api.interface import ImageName, Info
+from skep.api.server import ApiServer
+from skep.controller.clusters import ClusterBook
+from skep.controller.control_plane import Core, Options, World
+from skep.controller.engines import EngineBook
+from skep.controller.event_watch import Hub
+from skep.gc_pauses import keep_pauses_short, small_steps
+from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
-from skep.server.api import create_api
-from skep.server.front import ImageName, Info
-from skep.server.serving import ApiServer
+from skep.store.sqlite import SqliteStore
 
 SOCKET = "skep.sock"
 IMAGE = "web:1"

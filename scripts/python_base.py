@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from py_compile import PycInvalidationMode
 
-from skep.adapters.node_image_tree import CERTIFICATES, Entry, example_entries, libraries, write_tar
+from skep.docker.node_image import CERTIFICATES, Entry, example_entries, libraries, write_tar
 from skep.model.errors import RejectedError
 
 VERSION = f"python{sys.version_info.major}.{sys.version_info.minor}"

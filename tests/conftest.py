@@ -12,8 +12,8 @@ import structlog
 from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.node_image import NodeImages
+from skep.docker.engine import DockerEngine
+from skep.docker.node_image import NodeImages
 from tests.e2e.waiting import PHASES
 from tests.engines import newer
 from tests.engines.host import HostEngine, host_engine

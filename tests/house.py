@@ -7,53 +7,66 @@ from pathlib import Path
 
 FUNCTION_LINES_MAX = 60
 
-_OUTSIDE = frozenset({"model", "ports", "specs", "wire"})
-_EVERYTHING = _OUTSIDE | {"planning", "control", "adapters", "plugins", "server", "settings", "logs"}
+_BASE = frozenset({"model", "ports", "specs", "files"})
+_ADAPTERS = frozenset({"store", "docker", "plugins", "api", "settings", "http_client", "clock", "logs"})
+_CORE = _BASE | _ADAPTERS | {"planner", "controller"}
 MAY_IMPORT = {
     "": frozenset(),
     "model": frozenset(),
+    "clock": frozenset(),
+    "logs": frozenset(),
+    "gc_pauses": frozenset(),
+    "files": frozenset({"model"}),
+    "http_client": frozenset({"model"}),
     "ports": frozenset({"model"}),
     "specs": frozenset({"model"}),
-    "wire": frozenset({"model"}),
+    "planner": frozenset({"model"}),
     "settings": frozenset({"model", "specs"}),
-    "logs": frozenset(),
-    "planning": frozenset({"model"}),
-    "control": _OUTSIDE | {"planning"},
-    "adapters": _OUTSIDE,
-    "plugins": _OUTSIDE,
-    "server": _OUTSIDE | {"planning", "control", "settings"},
-    "app": _EVERYTHING,
-    "programs": _EVERYTHING | {"app"},
+    "certificates": _BASE,
+    "store": _BASE,
+    "plugins": _BASE,
+    "api": _BASE,
+    "docker": _BASE | {"http_client"},
+    "controller": _BASE | {"planner", "store.documents"},
+    "infrakit": _CORE,
+    "daemon": _CORE | {"infrakit", "gc_pauses"},
+    "state_manager": _CORE | {"daemon"},
     "cli": frozenset(),
+    "infrakit.cli": frozenset({"cli.http"}),
 }
-"""Room to the other rooms that it may import; each may import itself, and all the version in skep/__init__.py."""
+"""The layers and single modules that each layer may import, besides itself and the version in skep/__init__.py."""
 
-PURE = frozenset({"asyncio", "time", "random", "logging", "os", "pathlib", "socket", "subprocess", "threading"})
-"""What rooms without I/O may not import: their time, chance and world are inputs."""
-PURE_ROOMS = frozenset({"model", "planning", "wire"})
+IMPURE = frozenset({"asyncio", "time", "random", "logging", "os", "pathlib", "socket", "subprocess", "threading"})
+PURE = frozenset({"model", "planner", "infrakit.codec", "infrakit.calls", "specs.go_json"})
+"""Layers and modules without I/O. Time and randomness are their inputs."""
 
-CLI_SERVERS = frozenset({"skep.cli.serve", "skep.cli.systemd", "skep.cli.plugin", "skep.cli.down", "skep.cli.config"})
-"""The commands that are no clients: inside their functions they may import the app."""
-CLI_LOCAL = frozenset({"skep.cli.certs", "skep.cli.backup"})
-"""The commands that do their work themselves: inside their functions they may import adapters."""
-CLI_LATE = dict.fromkeys(CLI_SERVERS, frozenset({"app", "settings", "specs"})) | dict.fromkeys(
-    CLI_LOCAL, frozenset({"adapters"})
-)
-CLI_AT_IMPORT = frozenset({"click"})
-"""What else than the standard library the client path may import; rich only when it prints."""
+CLIENTS = frozenset({"cli", "infrakit.cli"})
+"""Layers that must start fast. At import time they use only the standard library and Click."""
+MAY_IMPORT_LATE = {
+    "skep.cli.server": frozenset({"daemon", "settings", "specs"}),
+    "skep.cli.certs": frozenset({"certificates"}),
+    "skep.cli.backup": frozenset({"store"}),
+}
+"""Commands that work without a server may import these layers inside their functions."""
 
 DRAWERS = frozenset({"utils", "util", "helpers", "misc", "common"})
 
 
 def module_name(src: Path, file: Path) -> str:
-    """`skep.planning.quorum` for src/skep/planning/quorum.py, `skep.planning` for its __init__.py."""
+    """`skep.planner.quorum` for src/skep/planner/quorum.py, `skep.planner` for its __init__.py."""
     parts = file.relative_to(src).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
 
 
-def room_of(module: str) -> str:
-    """The second part of `skep.planning.quorum`; empty for skep itself."""
-    return [*module.split("."), ""][1]
+def layer_of(module: str) -> str:
+    """`planner` for skep.planner.quorum; empty for skep itself."""
+    parts = module.split(".")
+    nested = ".".join(parts[1:3])
+    return nested if nested in MAY_IMPORT else [*parts, ""][1]
+
+
+def _is_among(module: str, names: frozenset[str]) -> bool:
+    return layer_of(module) in names or module.removeprefix("skep.") in names
 
 
 def python_files(folder: Path) -> list[Path]:
@@ -80,27 +93,27 @@ def _imports(tree: ast.Module) -> Iterator[tuple[str, int, bool]]:
 
 def _import_fault(module: str, name: str, eager: bool, stdlib: frozenset[str]) -> str:
     """What is wrong with this import in this module; empty when nothing is."""
-    room, top = room_of(module), name.split(".", maxsplit=1)[0]
+    layer, top = layer_of(module), name.split(".", maxsplit=1)[0]
     if name.startswith("."):
         return "is relative"
-    if room in PURE_ROOMS and top in PURE:
-        return f"is not for {room}, which has no I/O"
-    if room == "cli" and top != "skep" and eager and top not in stdlib | CLI_AT_IMPORT:
+    if _is_among(module, PURE) and top in IMPURE:
+        return f"is not for {module}, which has no I/O"
+    if layer in CLIENTS and eager and top not in stdlib | {"skep", "click"}:
         return "slows every command down: import it where it is used"
-    if top != "skep" or name in {"skep", "skep.__version__"} or room_of(name) == room:
+    if top != "skep" or name in {"skep", "skep.__version__"} or layer_of(name) == layer:
         return ""
-    if not eager and room_of(name) in CLI_LATE.get(module, frozenset()):
+    if not eager and _is_among(name, MAY_IMPORT_LATE.get(module, frozenset())):
         return ""
-    return "" if room_of(name) in MAY_IMPORT.get(room, frozenset()) else f"is not for {room or 'skep itself'}"
+    return "" if _is_among(name, MAY_IMPORT.get(layer, frozenset())) else f"is not for {layer or 'skep itself'}"
 
 
 def import_faults(src: Path, stdlib: frozenset[str]) -> list[str]:
-    """Every import that breaks the order of the rooms."""
+    """Every import that breaks the order of the layers."""
     faults = []
     for file in python_files(src / "skep"):
         module = module_name(src, file)
-        if room_of(module) not in MAY_IMPORT:
-            faults.append(f"{module}: no such room in architecture.md")
+        if layer_of(module) not in MAY_IMPORT:
+            faults.append(f"{module}: no such layer in architecture.md")
         for name, line, eager in _imports(ast.parse(file.read_text())):
             fault = _import_fault(module, name, eager, stdlib)
             if fault:
@@ -159,7 +172,7 @@ def text_faults(files: list[Path]) -> list[str]:
 
 
 def lock_faults(locks: list[Path]) -> list[str]:
-    """Lock files name versions and hashes, and neither hosts nor folders (docs/decisions/0001)."""
+    """Lock files name versions and hashes, and neither hosts nor folders."""
     lines = [(lock, number, line) for lock in locks for number, line in enumerate(lock.read_text().splitlines(), 1)]
     return [f"{lock}:{number}: {line}" for lock, number, line in lines if "://" in line or line.startswith(("-", "/"))]
 
@@ -177,19 +190,4 @@ def link_faults(pages: list[Path]) -> list[str]:
             target.partition("#")[0] for target in targets if "://" not in target and not target.startswith("mailto:")
         ]
         faults += [f"{page}: {path} is not there" for path in paths if path and not (page.parent / path).exists()]
-    return faults
-
-
-def decision_faults(folder: Path) -> list[str]:
-    """Decisions are numbered without gaps, have a title and say when they were taken."""
-    pages = sorted(folder.glob("*.md"))
-    faults = []
-    for number, page in enumerate(pages, start=1):
-        text = page.read_text()
-        if not re.fullmatch(rf"{number:04}-[a-z0-9-]+\.md", page.name):
-            faults.append(f"{page}: should be called {number:04}-some-words.md")
-        if not text.startswith("# "):
-            faults.append(f"{page}: has no title")
-        if not re.search(r"^Date: \d{4}-\d{2}-\d{2}$", text, re.MULTILINE):
-            faults.append(f"{page}: has no line 'Date: YYYY-MM-DD'")
     return faults

@@ -11,7 +11,7 @@ from tests import house
 ROOT = Path(__file__).parent.parent
 SRC = ROOT / "src"
 STDLIB = frozenset(sys.stdlib_module_names)
-HEAVY = ("aiohttp", "aiodocker", "pydantic", "fastapi", "uvicorn", "ruamel", "apsw", "structlog", "rich", "skep.app")
+HEAVY = ("aiohttp", "aiodocker", "pydantic", "fastapi", "uvicorn", "ruamel", "apsw", "structlog", "rich", "skep.daemon")
 
 
 def _published() -> list[Path]:
@@ -40,7 +40,7 @@ def _pages() -> list[Path]:
     return [*ROOT.glob("*.md"), *sorted((ROOT / "docs").rglob("*.md"))]
 
 
-def test_rooms_import_only_what_they_may() -> None:
+def test_layers_import_only_what_they_may() -> None:
     assert _told(house.import_faults(SRC, STDLIB)) == ""
 
 
@@ -71,12 +71,12 @@ def test_links_lead_somewhere() -> None:
     assert _told(house.link_faults(_pages())) == ""
 
 
-def test_decisions_are_numbered_and_dated() -> None:
-    assert _told(house.decision_faults(ROOT / "docs" / "decisions")) == ""
-
-
 def test_the_client_path_imports_nothing_heavy() -> None:
-    modules = [house.module_name(SRC, file) for file in _python("src/skep/cli") if file.name != "__main__.py"]
+    modules = [
+        house.module_name(SRC, file)
+        for file in _python("src/skep/cli", "src/skep/infrakit/cli")
+        if file.name != "__main__.py"
+    ]
     code = f"import sys, {', '.join(modules)}\nprint([name for name in {HEAVY!r} if name in sys.modules])"
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, check=True, text=True)
     assert run.stdout.strip() == "[]"
@@ -88,31 +88,33 @@ def test_the_client_path_imports_nothing_heavy() -> None:
 @pytest.mark.parametrize(
     ("module", "line"),
     [
-        ("planning/plan", "import asyncio"),
-        ("planning/plan", "from os import path"),
-        ("planning/plan", "from skep.ports import Store"),
-        ("planning/plan", "from skep import ports"),
-        ("planning/plan", "def late():\n    import time"),
-        ("model/spec", "from skep.planning.quorum import majority"),
+        ("planner/plan", "import asyncio"),
+        ("planner/plan", "from os import path"),
+        ("planner/plan", "from skep.ports import Store"),
+        ("planner/plan", "from skep import ports"),
+        ("planner/plan", "def late():\n    import time"),
+        ("model/spec", "from skep.planner.quorum import majority"),
         ("model/spec", "import pathlib"),
-        ("wire/codec", "import socket"),
-        ("ports", "from skep.specs.node import Node"),
+        ("infrakit/codec", "import socket"),
+        ("ports", "from skep.specs.json_reader import Node"),
         ("specs/node", "from skep.ports import Store"),
-        ("control/loop", "from skep.adapters.docker import DockerEngine"),
-        ("control/loop", "import skep.server.http"),
-        ("adapters/docker", "from skep.control.loop import Loop"),
-        ("adapters/docker", "from skep.planning import planner"),
-        ("plugins/docker", "from skep.adapters.docker import DockerEngine"),
-        ("server/http", "from skep.app import run"),
+        ("controller/loop", "from skep.docker.engine import DockerEngine"),
+        ("controller/loop", "import skep.api.http"),
+        ("docker/engine", "from skep.controller.loop import Loop"),
+        ("docker/engine", "from skep.planner import planner"),
+        ("plugins/docker", "from skep.docker.engine import DockerEngine"),
+        ("api/http", "from skep.daemon import run"),
         ("cli/apply", "from skep.model.spec import Key"),
-        ("cli/apply", "def late():\n    from skep.app import run"),
-        ("cli/serve", "from skep.app import run"),
-        ("cli/serve", "def late():\n    from skep.adapters.docker import DockerEngine"),
-        ("cli/certs", "from skep.adapters.certificates import make_ca"),
-        ("cli/certs", "def late():\n    from skep.control.loop import Loop"),
+        ("cli/apply", "def late():\n    from skep.daemon import run"),
+        ("cli/server", "from skep.daemon import run"),
+        ("cli/server", "def late():\n    from skep.docker.engine import DockerEngine"),
+        ("cli/certs", "from skep.certificates.ca import make_ca"),
+        ("cli/certs", "def late():\n    from skep.controller.loop import Loop"),
         ("cli/apply", "import aiohttp"),
         ("cli/apply", "from rich.table import Table"),
-        ("app", "from skep.cli.main import main"),
+        ("daemon", "from skep.cli.main import main"),
+        ("controller/loop", "from skep.store.sqlite import SqliteStore"),
+        ("infrakit/cli/main", "from skep.infrakit.codec import decode"),
         ("attic/box", "import json"),
         ("model/spec", "from .state import Life"),
     ],
@@ -127,15 +129,15 @@ def test_a_forbidden_import_is_found(tmp_path: Path, module: str, line: str) -> 
 @pytest.mark.parametrize(
     ("module", "line"),
     [
-        ("planning/plan", "from skep.model.spec import Key"),
-        ("planning/plan", "from skep.planning.quorum import majority"),
-        ("control/loop", "import asyncio\nfrom skep.planning.planner import plan\nfrom skep.ports import Store"),
-        ("adapters/docker", "import aiodocker\nfrom skep.ports import Engine"),
+        ("planner/plan", "from skep.model.spec import Key"),
+        ("planner/plan", "from skep.planner.quorum import majority"),
+        ("controller/loop", "import asyncio\nfrom skep.planner.planner import plan\nfrom skep.ports import Store"),
+        ("docker/engine", "import aiodocker\nfrom skep.ports import Engine"),
         ("cli/apply", "import click, json\nfrom skep.cli.client import call\nfrom skep import __version__"),
         ("cli/apply", "def late():\n    from rich.table import Table"),
-        ("cli/serve", "def serve():\n    from skep.app import run"),
-        ("cli/certs", "def ca():\n    from skep.adapters.certificates import make_ca"),
-        ("app", "from skep.adapters.docker import DockerEngine"),
+        ("cli/server", "def serve():\n    from skep.daemon import run"),
+        ("cli/certs", "def ca():\n    from skep.certificates.ca import make_ca"),
+        ("daemon", "from skep.docker.engine import DockerEngine"),
     ],
 )
 def test_an_allowed_import_is_let_through(tmp_path: Path, module: str, line: str) -> None:
@@ -213,18 +215,3 @@ def test_a_lost_link_is_found(tmp_path: Path, text: str, faults: int) -> None:
     page = tmp_path / "page.md"
     page.write_text(text)
     assert len(house.link_faults([page])) == faults
-
-
-@pytest.mark.parametrize(
-    ("name", "text", "faults"),
-    [
-        ("0001-a-choice.md", "# A choice\n\nDate: 2026-11-22\n", 0),
-        ("0002-a-gap.md", "# A choice\n\nDate: 2026-11-22\n", 1),
-        ("choice.md", "# A choice\n\nDate: 2026-11-22\n", 1),
-        ("0001-a-choice.md", "A choice\n\nDate: 2026-11-22\n", 1),
-        ("0001-a-choice.md", "# A choice\n\nDate: some day\n", 1),
-    ],
-)
-def test_a_badly_kept_decision_is_found(tmp_path: Path, name: str, text: str, faults: int) -> None:
-    (tmp_path / name).write_text(text)
-    assert len(house.decision_faults(tmp_path)) == faults

@@ -1,12 +1,8 @@
-"""The Protocols between control and the world. Adapters and plugins implement them; control calls nothing else.
-
-Every method may raise UnavailableError (no answer, or the other side can't now: whether it acted is unknown) and
-RejectedError (understood and refused, in its own words). Every act is safe to repeat: what is already so is success.
-"""
+"""Interfaces: Store, Engine, plugins, Actuator, Clock."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Protocol, runtime_checkable
+from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
 from skep.model.engine import (
     Container,
@@ -22,18 +18,15 @@ from skep.model.engine import (
     Task,
     Volume,
 )
-from skep.model.group_document import GroupDocument, LeaderStatus
 from skep.model.json import JsonObject, RawJson
-from skep.model.machine import (
-    CommittedGroup,
-    GroupDescription,
-    InstanceDescription,
-    InstanceSpec,
-    MemberHealth,
-    Membership,
-)
+from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
+
+# --- The Protocols between control and the world. Adapters and plugins implement them; control calls nothing else.
+#
+# Every method may raise UnavailableError (no answer, or the other side can't now: whether it acted is unknown) and
+# RejectedError (understood and refused, in its own words). Every act is safe to repeat: what is already so is success.
 
 Advance = Callable[[Phase], Awaitable[None]]
 """Writes down the phase that is about to be attempted; raises StaleTermError when this controller may not act."""
@@ -368,40 +361,6 @@ class Joins(Protocol):
         is silent."""
 
 
-class GroupPlugin(Protocol):
-    """InfraKit's Group interface and the texts of its errors (infrakit-compat.md 2.4, 3 and 3.8). `who`: who asked."""
-
-    async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
-        """Take the group as what shall be, unless it is only pretended; what that involves, in InfraKit's words."""
-
-    async def free(self, group: str, who: str = "") -> None:
-        """Forget the group and leave its machines."""
-
-    async def describe(self, group: str) -> GroupDescription: ...
-    async def destroy(self, group: str, who: str = "") -> None:
-        """Remove all its machines and forget it; returns when nothing of it is left. RejectedError says what could
-        not be removed yet: that is tried again until it is gone, whether or not somebody waits."""
-
-    async def inspect(self) -> Sequence[CommittedGroup]:
-        """The groups as they were committed."""
-
-
-class Leadership(Protocol):
-    """Which of several managers acts."""
-
-    async def status(self) -> LeaderStatus:
-        """UnavailableError where it can't be known."""
-
-
-class GroupStore(Protocol):
-    """The document that managers share (infrakit-compat.md 3.9). InvalidError for one that can't be read."""
-
-    async def load(self) -> GroupDocument: ...
-    async def change(self, edit: Callable[[GroupDocument], GroupDocument]) -> GroupDocument:
-        """Read, edit and write, as one step; what is stored then. `edit` may be asked several times. RefusedError for
-        what is too much to be kept, UnavailableError where it can't be written."""
-
-
 class Fetch(Protocol):
     """Text by URL: `http:`, `https:` and `file:`."""
 
@@ -441,3 +400,18 @@ class Secrets(Protocol):
     """Keyed hashes of secret values, so that a change shows and the value does not."""
 
     def keyed_hash(self, value: str) -> str: ...
+
+
+# --- What a plugin can do beyond its interface: the optional Protocols of ports.py.
+
+A = TypeVar("A")
+
+_known: dict[tuple[type, object], bool] = {}
+
+
+def can(plugin: object, ability: type[A]) -> TypeGuard[A]:
+    """As isinstance, asked once for each class: Python 3.11 compares every method's name at each isinstance."""
+    question = (type(plugin), ability)
+    if question not in _known:
+        _known[question] = isinstance(plugin, ability)
+    return _known[question]

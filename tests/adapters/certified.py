@@ -9,8 +9,8 @@ from pathlib import Path
 
 from cryptography import x509
 
-from skep.adapters.certificate_folder import CertificateFolder, Listed
-from skep.adapters.certificates import Use, wanted
+from skep.certificates.ca import Use, wanted
+from skep.certificates.folder import CertificateFolder, Listed
 
 NOW_S = float(int(time.time()))
 SERVER, CLIENT, BOTH = (Use.SERVER,), (Use.CLIENT,), (Use.SERVER, Use.CLIENT)

@@ -4,7 +4,7 @@ import asyncio
 import sys
 from pathlib import Path
 
-from skep.adapters.store_sqlite import SqliteStore
+from skep.store.sqlite import SqliteStore
 
 
 async def write(path: Path, first: int) -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.certificate_folder import CertificateFolder
-from skep.adapters.folder_lock import alone_in
+from skep.certificates.folder import CertificateFolder
+from skep.files import alone_in
 from tests.adapters.certified import NOW_S, client, content, with_ca
 
 

@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.adapters.certificate_folder import CertificateFolder
-from skep.adapters.certificates import DAY_S, Use, wanted
+from skep.certificates.ca import DAY_S, Use, wanted
+from skep.certificates.folder import CertificateFolder
 from skep.model.errors import InvalidError, NotFoundError, RefusedError, SkepError
 from tests.adapters.certified import (
     BOTH,

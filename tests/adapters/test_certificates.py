@@ -9,8 +9,8 @@ import pytest
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from skep.adapters.certificate_folder import CertificateFolder
-from skep.adapters.certificates import DAY_S, SKEW_S, Use, Wanted, role_of, wanted
+from skep.certificates.ca import DAY_S, SKEW_S, Use, Wanted, role_of, wanted
+from skep.certificates.folder import CertificateFolder
 from skep.model.errors import InvalidError, RefusedError
 from tests.adapters.certified import (
     BOTH,

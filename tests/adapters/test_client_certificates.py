@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from skep.adapters.client_certificates import check_for_clients
+from skep.certificates.folder import check_for_clients
 from skep.model.errors import RefusedError
 from tests.adapters.certified import server, with_ca
 from tests.server.tls_certificates import CLIENT, SERVER, Subject, TestAuthority

@@ -1,6 +1,6 @@
 import time
 
-from skep.adapters.clock import SystemClock
+from skep.clock import SystemClock
 
 
 async def test_the_system_clock_measures_its_own_sleep_and_tells_the_time_of_day() -> None:

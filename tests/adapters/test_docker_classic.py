@@ -9,12 +9,12 @@ from random import Random
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngine, DockerEngines
-from skep.adapters.docker_classic import classic_body, create_kind, remove_kind
-from skep.control.cluster_views import static_view
-from skep.control.endpoints import EngineBook
-from skep.model.cluster import ClusterKind, StaticCluster
+from skep.clock import SystemClock
+from skep.controller.engines import EngineBook
+from skep.controller.views import static_view
+from skep.docker.decode import classic_body, create_kind, remove_kind
+from skep.docker.engine import DockerEngine, DockerEngines
+from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
 from tests.fakes.classic_swarm import UNREPORTED, ClassicSwarm
 from tests.fakes.classic_swarm_ways import serving

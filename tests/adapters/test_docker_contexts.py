@@ -5,10 +5,9 @@ import sys
 from dataclasses import replace
 from pathlib import Path, PosixPath
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_contexts import DockerContext, may_be_there, read_context
-from skep.adapters.docker_routes import Access
-from skep.model.cluster import TlsFiles
+from skep.docker.engine import DockerEngine
+from skep.docker.routes import Access, DockerContext, may_be_there, read_context
+from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from tests.adapters.docker_settings import write_context
 from tests.adapters.wire_server import say, serving, serving_tcp

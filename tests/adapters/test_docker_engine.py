@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.docker.engine import DockerEngine
+from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from tests.conditions import until

@@ -2,15 +2,8 @@
 
 import pytest
 
-from skep.adapters.docker_errors import service_kind
-from skep.model.errors import (
-    ConflictError,
-    MadeAnewError,
-    RejectedError,
-    SkepError,
-    SpecRefusedError,
-    UnavailableError,
-)
+from skep.docker.errors import service_kind
+from skep.model.errors import ConflictError, MadeAnewError, RejectedError, SkepError, SpecRefusedError, UnavailableError
 
 RPC = "rpc error: code = "
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_exec import parts_of
-from skep.adapters.docker_routes import check_endpoint
+from skep.docker.engine import DockerEngine
+from skep.docker.routes import check_endpoint
+from skep.docker.tunnels import parts_of
 from skep.model.errors import InvalidError, UnavailableError
 from tests.adapters.wire_server import say, serving
 from tests.conditions import until

@@ -8,9 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker_host import check_for_machines, find_engine, host_tls, is_local
-from skep.model.cluster import TlsFiles
-from skep.model.engine import EngineInfo
+from skep.docker.routes import check_for_machines, find_engine, host_tls, is_local
+from skep.model.engine import EngineInfo, TlsFiles
 from skep.model.errors import NotFoundError, RefusedError
 from tests.adapters import docker_settings
 

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_errors import pull_kind
-from skep.adapters.docker_routes import Access
+from skep.docker.engine import DockerEngine
+from skep.docker.errors import pull_kind
+from skep.docker.routes import Access
 from skep.model.engine import Image
 from skep.model.errors import NoImageError, UnavailableError
 from tests.adapters.wire_server import Answer, say, serving

@@ -5,19 +5,12 @@ import json
 import msgspec
 import pytest
 
-from skep.adapters import docker_read as read
-from skep.adapters import docker_read_swarm as swarm
-from skep.adapters.docker_errors import engine_error, redact, start_kind
-from skep.adapters.docker_images import split_reference
-from skep.adapters.docker_version import VersionAnswer, chosen_version
+from skep.docker import decode, decode_swarm
+from skep.docker.connection import VersionAnswer, chosen_version
+from skep.docker.engine import split_reference
+from skep.docker.errors import engine_error, redact, start_kind
 from skep.model.engine import EngineEvent, Image, Node, Task
-from skep.model.errors import (
-    ConflictError,
-    NotFoundError,
-    RejectedError,
-    SkepError,
-    UnavailableError,
-)
+from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
 
 REFUSALS: list[tuple[int, str, type[SkepError]]] = [
     (404, "No such container: x", NotFoundError),
@@ -144,20 +137,20 @@ def test_references_are_split_so_that_never_all_tags_are_meant(image: str, name:
     ],
 )
 def test_times_of_the_engine(text: str, seconds: float) -> None:
-    assert read.unix_s(text) == seconds
+    assert decode.unix_s(text) == seconds
 
 
 def test_a_manager_without_a_quorum_controls_nothing() -> None:
     state = {"LocalNodeState": "active", "ControlAvailable": True, "NodeID": "n", "Cluster": {"ID": "c"}}
     for error, control in (("", True), ("rpc error: The swarm does not have a leader", False)):
         answer = msgspec.json.encode({"ID": "e", "Swarm": state | {"Error": error}})
-        info = read.read_info(msgspec.json.decode(answer, type=read.InfoAnswer), "1.41")
+        info = decode.read_info(msgspec.json.decode(answer, type=decode.InfoAnswer), "1.41")
         assert (info.control, info.cluster_id, info.error) == (control, "c", error)
 
 
 def test_an_engine_outside_any_swarm() -> None:
     answer = b'{"ID":"e","Swarm":{"NodeID":"","LocalNodeState":"inactive","ControlAvailable":false,"Cluster":null}}'
-    info = read.read_info(msgspec.json.decode(answer, type=read.InfoAnswer), "1.41")
+    info = decode.read_info(msgspec.json.decode(answer, type=decode.InfoAnswer), "1.41")
     assert (info.swarm_state, info.cluster_id, info.control) == ("inactive", "", False)
 
 
@@ -165,11 +158,11 @@ def test_nodes_with_and_without_a_managers_part() -> None:
     worker = b"""{"ID":"w","Version":{"Index":7},"Spec":{"Labels":null,"Role":"worker","Availability":"drain"},
         "Description":{"Hostname":"h","Engine":{"EngineVersion":"20","Labels":{"e":"1"}}},
         "Status":{"State":"down","Message":"heartbeat failure","Addr":"10.0.0.2"}}"""
-    assert swarm.read_node(msgspec.json.decode(worker, type=swarm.NodeAnswer)) == Node(
+    assert decode_swarm.read_node(msgspec.json.decode(worker, type=decode_swarm.NodeAnswer)) == Node(
         "w", 7, "h", "10.0.0.2", "worker", "drain", "down", "heartbeat failure", "", False, "", {}, {"e": "1"}
     )
     manager = b'{"ID":"m","ManagerStatus":{"Leader":true,"Reachability":"reachable","Addr":"10.0.0.1:2377"}}'
-    node = swarm.read_node(msgspec.json.decode(manager, type=swarm.NodeAnswer))
+    node = decode_swarm.read_node(msgspec.json.decode(manager, type=decode_swarm.NodeAnswer))
     assert (node.leader, node.reachability, node.manager_addr) == (True, "reachable", "10.0.0.1:2377")
 
 
@@ -177,7 +170,7 @@ def test_tasks_with_the_ports_of_their_host() -> None:
     answer = b"""{"ID":"t","ServiceID":"s","NodeID":"n","Slot":2,"DesiredState":"running","Status":{"State":"running",
         "Message":"started","Err":"","ContainerStatus":{"ContainerID":"c","PID":1},"PortStatus":{"Ports":[
         {"TargetPort":80,"PublishedPort":8080,"PublishMode":"host"},{"TargetPort":1,"PublishMode":"ingress"}]}}}"""
-    assert swarm.read_task(msgspec.json.decode(answer, type=swarm.TaskAnswer)) == Task(
+    assert decode_swarm.read_task(msgspec.json.decode(answer, type=decode_swarm.TaskAnswer)) == Task(
         "t", "s", "n", 2, "running", "running", "started", "", "c", 0, ((8080, 80),)
     )
 
@@ -185,9 +178,9 @@ def test_tasks_with_the_ports_of_their_host() -> None:
 def _templates(service: str, task: str) -> tuple[str, str]:
     """Hashes of a service's template and of what a task was made from."""
     answer = f'{{"ID":"s","Spec":{{"Name":"web","TaskTemplate":{service}}}}}'
-    of_service = swarm.read_service(msgspec.json.decode(answer, type=swarm.ServiceAnswer)).template
-    return of_service, swarm.read_task(
-        msgspec.json.decode(f'{{"ID":"t","Spec":{task}}}', type=swarm.TaskAnswer)
+    of_service = decode_swarm.read_service(msgspec.json.decode(answer, type=decode_swarm.ServiceAnswer)).template
+    return of_service, decode_swarm.read_task(
+        msgspec.json.decode(f'{{"ID":"t","Spec":{task}}}', type=decode_swarm.TaskAnswer)
     ).template
 
 
@@ -203,7 +196,7 @@ def test_a_task_is_told_from_one_of_an_older_template() -> None:
 
 def test_no_placement_is_another_one_than_an_empty_one() -> None:
     answers = [f'{{"ID":"t","Spec":{{"ForceUpdate":0{more}}}}}' for more in ("", ',"Placement":{}', ',"Placement":{}')]
-    tasks = [swarm.read_task(msgspec.json.decode(answer, type=swarm.TaskAnswer)) for answer in answers]
+    tasks = [decode_swarm.read_task(msgspec.json.decode(answer, type=decode_swarm.TaskAnswer)) for answer in answers]
     assert tasks[0].placement != tasks[1].placement == tasks[2].placement
     assert len({task.template for task in tasks}) == 1
 
@@ -211,22 +204,22 @@ def test_no_placement_is_another_one_than_an_empty_one() -> None:
 def test_networks_give_their_addresses_without_the_prefix() -> None:
     answer = b"""{"Id":"n","Name":"net","Driver":"bridge","Scope":"local","Labels":{},"IPAM":{"Config":[
         {"Subnet":"10.1.0.0/24"},{"Gateway":"x"}]},"Containers":{"c":{"IPv4Address":"10.1.0.3/24"},"d":{"IPv4Address":""}}}"""
-    network = read.read_network(msgspec.json.decode(answer, type=read.NetworkAnswer))
+    network = decode.read_network(msgspec.json.decode(answer, type=decode.NetworkAnswer))
     assert (network.subnets, network.addresses) == (("10.1.0.0/24",), ("10.1.0.3",))
 
 
 def test_untagged_images_have_no_name() -> None:
     images = [
-        read.ImageAnswer("1", ["a:1", "b:2"]),
-        read.ImageAnswer("2", ["<none>:<none>"]),
-        read.ImageAnswer("3", None),
+        decode.ImageAnswer("1", ["a:1", "b:2"]),
+        decode.ImageAnswer("2", ["<none>:<none>"]),
+        decode.ImageAnswer("3", None),
     ]
-    assert read.read_images(images) == {"a:1": "1", "b:2": "1"}
+    assert decode.read_images(images) == {"a:1": "1", "b:2": "1"}
 
 
 def test_events_without_an_actor_are_events_too() -> None:
     value = b'{"Type":"daemon","Action":"reload","time":1}'
-    assert read.read_event(value) == EngineEvent("daemon", "reload", "", {})
+    assert decode.read_event(value) == EngineEvent("daemon", "reload", "", {})
 
 
 @pytest.mark.parametrize(
@@ -239,7 +232,7 @@ def test_events_without_an_actor_are_events_too() -> None:
     ],
 )
 def test_logs_of_terminals_and_of_streams(data: bytes, text: str) -> None:
-    assert read.log_text(data) == text
+    assert decode.log_text(data) == text
 
 
 @pytest.mark.parametrize(
@@ -251,15 +244,15 @@ def test_logs_of_terminals_and_of_streams(data: bytes, text: str) -> None:
     ],
 )
 def test_an_image_has_the_digests_that_a_registry_gave_it(answer: bytes, digests: tuple[str, ...]) -> None:
-    assert read.read_image(msgspec.json.decode(answer, type=read.ImageDetails)) == Image("sha256:1", digests)
+    assert decode.read_image(msgspec.json.decode(answer, type=decode.ImageDetails)) == Image("sha256:1", digests)
 
 
 def test_an_engines_own_labels_and_a_classic_manager_are_told() -> None:
     plain = b'{"ID":"e","Labels":["zone=a","ssd","x=1=2"],"ServerVersion":"20.10.24","Architecture":"x86_64"}'
-    info = read.read_info(msgspec.json.decode(plain, type=read.InfoAnswer), "1.41")
+    info = decode.read_info(msgspec.json.decode(plain, type=decode.InfoAnswer), "1.41")
     assert (info.labels, info.classic, info.architecture) == ({"zone": "a", "ssd": "", "x": "1=2"}, False, "x86_64")
     classic = b'{"Name":"m","ServerVersion":"swarm/1.2.9","Labels":null}'
-    info = read.read_info(msgspec.json.decode(classic, type=read.InfoAnswer), "1.22")
+    info = decode.read_info(msgspec.json.decode(classic, type=decode.InfoAnswer), "1.22")
     assert (info.labels, info.classic, info.id, info.nodes) == ({}, True, "m", ())
 
 
@@ -282,7 +275,7 @@ def test_5_4_a_classic_manager_tells_which_nodes_it_reaches() -> None:
         ["odd"],
     ]
     answer = json.dumps({"Name": "m", "ServerVersion": "swarm/1.2.9", "SystemStatus": status}).encode()
-    info = read.read_info(msgspec.json.decode(answer, type=read.InfoAnswer), "1.40")
+    info = decode.read_info(msgspec.json.decode(answer, type=decode.InfoAnswer), "1.40")
     assert info.nodes == (("node-1", True), ("node-2", False), ("node-3", False))
 
 
@@ -300,4 +293,4 @@ def test_5_4_a_classic_manager_tells_which_nodes_it_reaches() -> None:
 )
 def test_filters_of_events_are_an_engines(filters: dict[str, list[str]], wanted: bool) -> None:
     event = EngineEvent("container", "health_status: healthy", "c", {"skep.controller": "a"})
-    assert read.is_wanted(event, filters) is wanted
+    assert decode.is_wanted(event, filters) is wanted

@@ -5,14 +5,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from skep.adapters.docker_read_containers import (
-    ContainerAnswer,
-    InspectAnswer,
-    node_of,
-    own_name,
-    read_container,
-    read_inspected,
-)
+from skep.docker.decode import ContainerAnswer, InspectAnswer, node_of, own_name, read_container, read_inspected
 from skep.model.engine import Container
 
 DATA = Path(__file__).parents[1] / "data" / "docker"

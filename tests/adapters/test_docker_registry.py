@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_routes import Access
+from skep.docker.engine import DockerEngine
+from skep.docker.routes import Access
 from skep.model.errors import NoImageError, RejectedError
 from tests.engines import registry
 from tests.engines.host import HostEngine

@@ -5,10 +5,10 @@ from typing import Any, cast
 import pytest
 from msgspec import convert
 
-from skep.adapters.docker_read_swarm import ServiceAnswer
-from skep.adapters.docker_services import ServiceCalls
-from skep.adapters.docker_wire import Wire
-from skep.adapters.registry_auth import Credentials
+from skep.docker.connection import Wire
+from skep.docker.decode_swarm import ServiceAnswer
+from skep.docker.engine import ServiceCalls
+from skep.docker.registry_auth import Credentials
 
 HERE = {"Constraints": ["node.role==worker"]}
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_routes import Access
-from skep.adapters.docker_ssh import ssh_arguments
+from skep.docker.engine import DockerEngine
+from skep.docker.routes import Access
+from skep.docker.tunnels import ssh_arguments
 from skep.model.errors import UnavailableError
 from skep.specs.endpoints import ssh_target
 from tests.adapters.wire_server import say, serving

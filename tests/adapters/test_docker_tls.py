@@ -12,11 +12,11 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_errors import UnreachableError
-from skep.adapters.docker_routes import Access
-from skep.adapters.docker_tls import tls_context, tls_fault
-from skep.model.cluster import TlsFiles
+from skep.docker.engine import DockerEngine
+from skep.docker.errors import UnreachableError
+from skep.docker.routes import Access
+from skep.docker.tls import tls_context, tls_fault
+from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from tests.adapters.somebody_else import as_somebody_else
 from tests.adapters.wire_server import say, serving_tcp

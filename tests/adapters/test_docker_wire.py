@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_routes import alive_socket
-from skep.adapters.docker_wire import Lane, Request, Wire
+from skep.docker.connection import Lane, Request, Wire
+from skep.docker.engine import DockerEngine
+from skep.docker.routes import alive_socket
 from skep.model.errors import UnavailableError
 from tests.adapters.wire_server import say, serving
 from tests.conditions import until

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.fetch import UrlFetch
+from skep.http_client import UrlFetch
 from skep.model.errors import InvalidError, NotFoundError, RejectedError, SkepError, UnavailableError
 
 TEXT = "docker pull nginx\n# für alle\n"

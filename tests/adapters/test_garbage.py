@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from skep.adapters.garbage import IDLE_STEP_S, STEP_S, WHOLE_EVERY_S, Freezer, small_steps
+from skep.gc_pauses import IDLE_STEP_S, STEP_S, WHOLE_EVERY_S, Freezer, small_steps
 
 
 class Loop:

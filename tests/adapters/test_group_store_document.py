@@ -8,12 +8,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.adapters.group_store_document import read_document, written_document
+from skep.infrakit.manager_state import read_document, written_document
+from skep.infrakit.ports import GroupDocument
 from skep.model.errors import InvalidError
-from skep.model.group_document import GroupDocument
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup
-from skep.wire.go_decode import written
+from skep.specs.go_json import written
 
 CATTLE = b"""{
     "Groups": {

@@ -10,10 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.group_store_file import FileGroupStore
-from skep.adapters.leader_file import FileLeadership
+from skep.infrakit.manager_state import FileGroupStore, FileLeadership
+from skep.infrakit.ports import GroupDocument, LeaderStatus
 from skep.model.errors import InvalidError, UnavailableError
-from skep.model.group_document import GroupDocument, LeaderStatus
 from tests.fakes.groups import group
 
 
@@ -78,7 +77,7 @@ async def test_writes_at_once_lose_nothing(tmp_path: Path) -> None:
 def test_writes_of_several_processes_lose_nothing(tmp_path: Path) -> None:
     code = (
         "import asyncio, pathlib, sys\n"
-        "from skep.adapters.group_store_file import FileGroupStore\n"
+        "from skep.infrakit.manager_state import FileGroupStore\n"
         "from skep.model.machine import CommittedGroup\n"
         "async def main():\n"
         "    store = FileGroupStore(pathlib.Path(sys.argv[1]))\n"

@@ -10,12 +10,11 @@ from random import Random
 
 import pytest
 
-from skep.adapters.group_store_swarm import LABEL, LABEL_BYTES_MAX, SwarmGroupStore
-from skep.adapters.leader_swarm import SwarmLeadership
-from skep.adapters.node_image import EXAMPLE_IMAGE
+from skep.docker.node_image import EXAMPLE_IMAGE
+from skep.infrakit.manager_state import LABEL, LABEL_BYTES_MAX, SwarmGroupStore, SwarmLeadership
+from skep.infrakit.ports import GroupDocument, LeaderStatus
 from skep.model.engine import SwarmLabels
 from skep.model.errors import InvalidError, RefusedError, UnavailableError
-from skep.model.group_document import GroupDocument, LeaderStatus
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup
 from skep.ports import Engine

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters import docker_wire
-from skep.adapters.docker import DockerEngine
-from skep.adapters.http_answers import MIB
+from skep.docker import connection
+from skep.docker.engine import DockerEngine
+from skep.http_client import MIB
 from skep.model.errors import TEXT_MAX, NoImageError, RejectedError, SkepError, UnavailableError
 from tests.adapters.wire_server import Answer, say, serving
 
@@ -31,11 +31,11 @@ def never_ending(status: bytes, begin: bytes) -> Answer:
 @pytest.fixture(autouse=True)
 def small(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lists and objects have one bound here, so that the tests move no gigabytes."""
-    monkeypatch.setattr(docker_wire, "OBJECT_BYTES_MAX", 2 * MIB)
+    monkeypatch.setattr(connection, "OBJECT_BYTES_MAX", 2 * MIB)
 
 
 async def test_a_list_without_end_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(docker_wire, "LIST_BYTES_MAX", 4 * MIB)
+    monkeypatch.setattr(connection, "LIST_BYTES_MAX", 4 * MIB)
     async with serving(tmp_path / "s", never_ending(b"200 OK", b"[")) as endpoint:
         engine = DockerEngine(endpoint)
         with pytest.raises(UnavailableError, match=r"list containers on .*: its answer is longer than 4 MiB$"):

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.adapters.json_stream import VALUE_BYTES_MAX, json_values
+from skep.docker.connection import VALUE_BYTES_MAX, json_values
 
 TEXTS = st.text() | st.sampled_from(['"', "\\", '\\"', "{", "]", "é", "😀", "\n", "\\\\"])
 VALUES = st.recursive(

@@ -9,16 +9,19 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.node_image import (
+from skep.docker.engine import DockerEngine
+from skep.docker.node_image import (
     EXAMPLE_IMAGE,
     REGISTRY_IMAGE,
+    Entry,
     NodeImages,
     build_example_image,
     built_name,
+    find_programs,
+    libraries,
+    node_entries,
     tar_stream,
 )
-from skep.adapters.node_image_tree import Entry, find_programs, libraries, node_entries
 from skep.model.engine import EngineInfo
 from skep.model.errors import NoImageError, NotFoundError, RejectedError
 from tests.conditions import until

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.registry_auth import DOCKER_HUB, NOBODY, Logins, credentials, registry_of
+from skep.clock import SystemClock
+from skep.docker.registry_auth import DOCKER_HUB, NOBODY, Logins, credentials, registry_of
 
 IMAGE = "registry.example.com:5000/team/web:1"
 REGISTRY = "registry.example.com:5000"

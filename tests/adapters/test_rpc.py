@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from skep.adapters import rpc
-from skep.adapters.http_answers import MIB
-from skep.adapters.plugin_folder import PluginFolder
+from skep.http_client import MIB
+from skep.infrakit import rpc_client
+from skep.infrakit.codec import MESSAGE_MAX
+from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import Attachment, CommittedGroup, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health, Phase
 from skep.ports import DrainRequest
-from skep.wire.envelope import MESSAGE_MAX
 from tests.adapters.plugin_double import PluginDouble, RawAnswerError, RefusalError, http, implements, listening
 from tests.conditions import until
 
@@ -260,7 +260,7 @@ async def test_an_answer_that_is_none_leaves_open_what_was_done(
     assert "token" not in str(caught.value)
 
 
-@pytest.mark.parametrize(("method", "size"), [("DescribeInstances", rpc.LIST_BYTES_MAX), ("Provision", 4 * MIB)])
+@pytest.mark.parametrize(("method", "size"), [("DescribeInstances", rpc_client.LIST_BYTES_MAX), ("Provision", 4 * MIB)])
 async def test_an_answer_without_an_end_is_cut_off(
     tmp_path: Path, folder: PluginFolder, method: str, size: int
 ) -> None:
@@ -384,9 +384,9 @@ async def test_calls_at_once_are_bounded_and_reads_do_not_wait_for_acts(tmp_path
     answers = {"Instance.Provision": provision, "Instance.DescribeInstances": lambda _: {}}
     async with listening(PluginDouble(INSTANCE | answers), tmp_path / "p") as plugin:
         made = [asyncio.create_task(folder.instance("p").provision(InstanceSpec())) for _ in range(300)]
-        await until(lambda: under_way(plugin), rpc.ACTS_MAX)
+        await until(lambda: under_way(plugin), rpc_client.ACTS_MAX)
         assert not await folder.instance("p").describe({})
-        assert plugin.under_way == rpc.ACTS_MAX
+        assert plugin.under_way == rpc_client.ACTS_MAX
         go.set()
         assert await asyncio.gather(*made) == ["i"] * 300
 
@@ -401,7 +401,7 @@ async def test_a_plugin_with_a_short_backlog_loses_no_call(tmp_path: Path, folde
 
 def test_every_method_has_a_deadline_and_those_that_make_machines_a_long_one() -> None:
     """infrakit-compat.md 7 #7: one deadline for all killed calls that would have succeeded."""
-    acts = {method for method, deadline in rpc.DEADLINES.items() if deadline.act}
+    acts = {method for method, deadline in rpc_client.DEADLINES.items() if deadline.act}
     assert {"Instance.Provision", "Instance.Destroy", "Flavor.Drain", "Group.DestroyGroup"} <= acts
-    assert all(deadline.seconds >= (300 if deadline.act else 15) for deadline in rpc.DEADLINES.values())
-    assert all(deadline.seconds <= 60 for deadline in rpc.DEADLINES.values() if not deadline.act)
+    assert all(deadline.seconds >= (300 if deadline.act else 15) for deadline in rpc_client.DEADLINES.values())
+    assert all(deadline.seconds <= 60 for deadline in rpc_client.DEADLINES.values() if not deadline.act)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.plugin_folder import PluginFolder
+from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.secrets import KEY_BYTES, KEY_FILE, StoredSecrets
-from skep.adapters.store_memory import MemoryStore
 from skep.model.errors import RefusedError, UnavailableError
+from skep.store.memory import MemoryStore
+from skep.store.state_dir import KEY_BYTES, KEY_FILE, StoredSecrets
 
 
 async def test_the_key_is_made_once_and_kept_in_the_store(tmp_path: Path) -> None:

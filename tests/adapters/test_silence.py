@@ -6,7 +6,7 @@ from typing import TypeVar
 
 import pytest
 
-from skep.adapters.silence import Patience, SilenceError
+from skep.docker.connection import Patience, SilenceError
 from tests.sim.loop import run as run_virtually
 
 T = TypeVar("T")

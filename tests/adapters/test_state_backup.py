@@ -9,10 +9,10 @@ from pathlib import Path
 import apsw
 import pytest
 
-from skep.adapters.state_backup import RESTORED_DOCUMENT, back_up, restore
-from skep.adapters.store_sqlite import SqliteStore
-from skep.control.records import RESTORED_PATH
+from skep.controller.repository import RESTORED_PATH
 from skep.model.errors import NotFoundError, RefusedError, SkepError
+from skep.store.backup import RESTORED_DOCUMENT, back_up, restore
+from skep.store.sqlite import SqliteStore
 
 
 @pytest.fixture

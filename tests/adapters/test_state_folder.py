@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.store_sqlite import SqliteStore
 from skep.model.errors import RefusedError
+from skep.store.sqlite import SqliteStore
 
 SOMEBODY = 65534
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.store_lock import StateLock, check_alone, holder_of
 from skep.model.errors import RefusedError
+from skep.store.state_dir import StateLock, check_alone, holder_of
 from tests.adapters.somebody_else import as_somebody_else
 
 

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.adapters.store_mirror import Mirror
 from skep.ports import Versioned
+from skep.store.memory import Mirror
 
 KEYS = st.sampled_from(["spec/group/a", "spec/group/b", "spec/workload/a", "spec0", "record/é", "z", "spec/group/a/b"])
 PREFIXES = st.sampled_from(["", "spec/", "spec/group/", "record/", "spec/group/a", "nothing/"])

@@ -15,9 +15,9 @@ from pathlib import Path
 import apsw
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.adapters.store_sqlite import MIGRATIONS, SqliteStore, check_library, migrate
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
+from skep.store.memory import MemoryStore
+from skep.store.sqlite import MIGRATIONS, SqliteStore, check_library, migrate
 from tests.adapters import store_writer
 from tests.plugins.full_disk import file_size_max
 

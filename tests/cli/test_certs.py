@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.certificate_folder import CertificateFolder
-from skep.adapters.certificates import DAY_S, Use, wanted
+from skep.certificates.ca import DAY_S, Use, wanted
+from skep.certificates.folder import CertificateFolder
 from tests.cli.shell import PROGRAM, Result, check_golden
 from tests.cli.test_plugins import _environ as environ_of
 

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from skep.cli.clusters import state_of
-from skep.model.view import ClusterView, EngineView
+from skep.cli.status import state_of
+from skep.model.views import ClusterView, EngineView
 from tests.cli.shell import Shell, check_golden
 from tests.server.bodies import as_json
 from tests.server.front_double import FrontDouble

@@ -7,12 +7,11 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
-from skep.cli.commands import COMMANDS
-from skep.cli.parameter import Command
+from skep.cli.commands import COMMANDS, Command
 from skep.model.errors import NotReadyError, RefusedError
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
-from skep.model.view import KeyView, MemberView
+from skep.model.views import KeyView, MemberView
 from tests.cli.shell import Shell, check_golden
 from tests.server.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 

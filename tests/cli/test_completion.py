@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from skep.model.view import ClusterView
+from skep.model.views import ClusterView
 from tests.cli.shell import PROGRAM, Shell
 from tests.server.front_double import FrontDouble
 

@@ -8,20 +8,19 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 
-from skep.cli.keys import description
 from skep.cli.output import Table
-from skep.cli.state import state_of
-from skep.cli.tables import replicas
-from skep.control.documents import Pause, SpecDocument
-from skep.control.moment import Now
-from skep.control.pauses import begin
-from skep.control.reconcile import Seen
-from skep.control.views import described, key_view
+from skep.cli.resources import description
+from skep.cli.tables import replicas, state_of
+from skep.controller.reconciler import Seen
+from skep.controller.replica_views import Now
+from skep.controller.revisions import begin
+from skep.controller.views import described, key_view
 from skep.model.spec import Port, WorkloadSpec
 from skep.model.state import Ledger, Record
-from skep.model.view import KeyView
-from skep.planning.conditions import conditions
-from skep.planning.planner import plan
+from skep.model.views import KeyView
+from skep.planner.conditions import conditions
+from skep.planner.planner import plan
+from skep.store.documents import Pause, SpecDocument
 from tests.cli.shell import check_golden
 from tests.control.lab import WEB, Lab, document_of
 from tests.planning.notation import ledger

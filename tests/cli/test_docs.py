@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import certs, clusters, plugins, tables
+from skep.cli import certs, plugins, status, tables
 from skep.cli.commands import COMMANDS
 from skep.cli.output import Table
-from skep.cli.state import TROUBLES
+from skep.cli.tables import TROUBLES
 from skep.model.plan import NoteKind
 from skep.model.state import ConditionType
 from tests.cli.shell import GOLDEN
@@ -26,7 +26,7 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
 
 @pytest.mark.parametrize(
     "table",
-    [clusters.clusters([]), clusters.engines({"engines": []}), plugins.plugins([]), certs.certificates([])],
+    [status.clusters([]), status.engines({"engines": []}), plugins.plugins([]), certs.certificates([])],
 )
 def test_the_columns_of_clusters_plugins_and_certificates_are_listed(table: Table) -> None:
     assert f"| {' '.join(table.columns)} |" in PAGE

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.failures import Failure
-from skep.cli.files import read_files
+from skep.cli.apply import read_files
+from skep.cli.output import Failure
 from tests.adapters.somebody_else import as_somebody_else
 from tests.cli.shell import PROGRAM, Shell
 

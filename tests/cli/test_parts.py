@@ -5,12 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.duration import seconds
-from skep.cli.failures import Failure
-from skep.cli.output import Table, age, localised
-from skep.cli.place import socket_path, state_dir
-from skep.cli.spoken import spoken
-from skep.cli.state import ADVICE, TROUBLES
+from skep.cli.client import socket_path, state_dir
+from skep.cli.commands import seconds
+from skep.cli.output import Failure, Table, age, localised, spoken
+from skep.cli.tables import ADVICE, TROUBLES
 from skep.model.errors import RefusedError, UnavailableError
 from skep.settings import load
 

@@ -77,7 +77,7 @@ def test_a_program_gets_the_flags_behind_two_dashes(folder: Path, tmp_path: Path
     line = ("start", "instance-file", "--", "--dir", str(machines), "--log=5")
     assert skep(folder, *line).out.startswith("started instance-file as process ")
     (tmp_path / "spec.json").write_text('{"Properties":{}}')
-    provision = [sys.executable, "-m", "skep.cli.infrakit.main", "instance", "provision", str(tmp_path / "spec.json")]
+    provision = [sys.executable, "-m", "skep.infrakit.cli.main", "instance", "provision", str(tmp_path / "spec.json")]
     subprocess.run([*provision, "--name", "instance-file"], env=_environ(folder), check=True, timeout=30)
     assert len(list(machines.iterdir())) == 1
     assert skep(folder, *line).out.endswith(", with the flags that it was started with\n")
@@ -233,4 +233,4 @@ def test_a_listing_imports_only_its_own(folder: Path) -> None:
     command = [sys.executable, "-c", START, "plugin", "ls"]
     run = subprocess.run(command, capture_output=True, env=_environ(folder), timeout=30, check=True)
     brought = set(run.stderr.decode().split())
-    assert brought - ALWAYS - {"skep.cli.plugins", "skep.cli.plugin_sockets"} == set()
+    assert brought - ALWAYS - {"skep.cli.plugins"} == set()

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 from ruamel.yaml import YAML
 
-from skep.cli.place import SOCKET_NAME, state_dir
+from skep.cli.client import SOCKET_NAME, state_dir
 from skep.model.state import Event
 from skep.settings import SETTINGS, load
 from tests.cli.shell import PROGRAM, Shell
@@ -32,9 +32,9 @@ try:
 finally:
     sys.stderr.write(" ".join(sorted(set(sys.modules) - before)))
 """
-OWN = ("client", "commands", "duration", "exchange", "failures", "json_text", "main", "output", "parameter", "place")
+OWN = ("client", "commands", "http", "main", "output", "tables")
 ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.cli"}
-ALWAYS |= {f"skep.cli.{name}" for name in (*OWN, "quick", "state", "tables")}
+ALWAYS |= {f"skep.cli.{name}" for name in OWN}
 """Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
 
 
@@ -43,25 +43,25 @@ ALWAYS |= {f"skep.cli.{name}" for name in (*OWN, "quick", "state", "tables")}
     [
         ("status", "status"),
         ("status -o wide", "status"),
-        ("status -o json", "status documents"),
-        ("status -o yaml", "status documents"),
-        ("workload inspect web", "keys changes documents"),
+        ("status -o json", "status"),
+        ("status -o yaml", "status"),
+        ("workload inspect web", "resources apply"),
         ("version", "status"),
-        ("events", "events"),
-        ("logs", "events keys changes"),
-        ("logs web --since 1h", "events keys changes"),
-        ("cluster ls", "clusters"),
-        ("group ls", "keys changes"),
-        ("workload describe web", "keys changes"),
-        ("workload scale web 3", "keys changes"),
-        ("group retry workers", "keys changes"),
-        ("workload rm web --cascade", "keys changes"),
-        ("apply -f FILE", "specs files changes"),
-        ("delete -f FILE", "specs files changes"),
-        ("plan -f FILE", "specs files changes"),
-        ("group commit FILE --pretend", "specs files changes"),
-        ("workload submit FILE", "submit specs files changes"),
-        ("workload submit web --image skep/web:1", "submit specs files changes"),
+        ("events", "status"),
+        ("logs", "status resources apply"),
+        ("logs web --since 1h", "status resources apply"),
+        ("cluster ls", "status"),
+        ("group ls", "resources apply"),
+        ("workload describe web", "resources apply"),
+        ("workload scale web 3", "resources apply"),
+        ("group retry workers", "resources apply"),
+        ("workload rm web --cascade", "resources apply"),
+        ("apply -f FILE", "apply"),
+        ("delete -f FILE", "apply"),
+        ("plan -f FILE", "apply"),
+        ("group commit FILE --pretend", "apply"),
+        ("workload submit FILE", "apply"),
+        ("workload submit web --image skep/web:1", "apply"),
     ],
 )
 def test_a_command_that_does_not_wait_imports_only_its_own(

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from skep.cli.submit import typed
+from skep.cli.apply import typed
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind
-from skep.model.view import ChangeView
+from skep.model.views import ChangeView
 from tests.cli.shell import Shell
 from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.server.running import Running, running

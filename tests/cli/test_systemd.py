@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.systemd import quoted
+from skep.cli.server import quoted
 from tests.cli.shell import Shell
 
 DOCKERS = {"DOCKER_HOST": "unix:///x.sock", "DOCKER_CONTEXT": "far", "DOCKER_TLS_VERIFY": "", "DOCKER_TLS": ""}

@@ -13,13 +13,11 @@ from typing import Any
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.failures import NoServer
-from skep.cli.rivals import rival
-from skep.cli.wait import Goal, judge
-from skep.cli.waiting import wait
+from skep.cli.output import NoServer
+from skep.cli.wait import Goal, judge, rival, wait
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from tests.cli.shell import Shell
 from tests.server.bodies import as_json
 from tests.server.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
@@ -459,7 +457,7 @@ def test_a_rival_is_the_change_that_is_in_force(
 def test_waiting_ends_1_when_another_apply_took_the_place(
     shell: Shell, front: FrontDouble, web: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skep.cli.rivals.rival", lambda history, generation, **_: f"after {generation}: {len(history)}")
+    monkeypatch.setattr("skep.cli.wait.rival", lambda history, generation, **_: f"after {generation}: {len(history)}")
     front.script.extend([(GROUP, BUSY), (GROUP, replace(DONE, generation=6, observed_generation=6))])
     result = shell.skep("apply", "-f", web, "--wait")
     assert (result.code, result.err.splitlines()[-1]) == (1, "skep: workload/web failed: 3/3 Replaced: after 4: 6")

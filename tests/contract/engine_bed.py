@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from skep.adapters.node_image import EXAMPLE_IMAGE
+from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.model.json import NULL
 from skep.model.machine import InstanceSpec
 from skep.ports import Engine, Engines

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.adapters.node_image import EXAMPLE_IMAGE
+from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.model.engine import Container
 from skep.model.errors import ConflictError, NotFoundError, RejectedError
 from tests.conditions import until

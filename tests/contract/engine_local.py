@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.node_image import EXAMPLE_IMAGE
+from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.model.errors import ConflictError, InvalidError, RejectedError, UnavailableError
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name
 

@@ -14,22 +14,20 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngines
-from skep.adapters.node_image import EXAMPLE_IMAGE, build_example_image
-from skep.adapters.plugin_folder import PluginFolder
+from skep.clock import SystemClock
+from skep.docker.engine import DockerEngines
+from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.infrakit.remote_plugins import PluginFolder
+from skep.infrakit.rpc_server import answer_on, instance_methods, plugin_socket, rpc_app
 from skep.model.errors import InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
-from skep.plugins.cloud import CloudInstances
-from skep.plugins.docker import DockerInstances
+from skep.plugins.cloud.instances import CloudInstances
+from skep.plugins.docker.instances import DockerInstances
 from skep.plugins.file import FileInstances
 from skep.plugins.simulator import SimulatorInstances
-from skep.plugins.vagrant import VagrantInstances
-from skep.plugins.vagrant_process import Vagrant
+from skep.plugins.vagrant.instances import VagrantInstances
+from skep.plugins.vagrant.process import Vagrant
 from skep.ports import Bootable, HoldsImages, Reachable, Startable, Watchable
-from skep.server.plugin_socket import answer_on, plugin_socket
-from skep.server.rpc import rpc_app
-from skep.server.rpc_services import instance_methods
 from tests.engines import newer
 from tests.engines.host import HostEngine
 from tests.fakes.cloud import Cloud

@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.adapters.store_memory import MemoryStore
-from skep.adapters.store_sqlite import SqliteStore
 from skep.ports import Store
+from skep.store.memory import MemoryStore
+from skep.store.sqlite import SqliteStore
 
 
 @dataclass(frozen=True)

@@ -9,19 +9,18 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngine, DockerEngines
-from skep.adapters.node_image import build_example_image
-from skep.adapters.store_memory import MemoryStore
-from skep.control.adoptions import Adoptions
-from skep.control.container_level import ContainerLevel
-from skep.control.endpoints import EngineBook
-from skep.model.cluster import StaticCluster
+from skep.clock import SystemClock
+from skep.controller.adoption import Adoptions
+from skep.controller.container_workloads import ContainerLevel
+from skep.controller.engines import EngineBook
+from skep.docker.engine import DockerEngine, DockerEngines
+from skep.docker.node_image import build_example_image
+from skep.model.engine import StaticCluster
 from skep.model.errors import NoImageError, RejectedError
 from skep.model.spec import Device, Gpus, HealthCheck, Mount, Port, Resources, WorkloadSpec
 from skep.model.state import Limits, Member, Phase, Record
-from skep.planning.container import render
-from skep.planning.likeness import is_like
+from skep.planner.container_spec import is_like, render
+from skep.store.memory import MemoryStore
 from tests.control.lab import creation, document_of
 from tests.engines.host import HostEngine
 from tests.sim.controller import PlainSecrets

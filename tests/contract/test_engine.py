@@ -8,10 +8,10 @@ from random import Random
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngines
-from skep.adapters.node_image import EXAMPLE_IMAGE, build_example_image
-from skep.plugins.docker import DockerInstances
+from skep.clock import SystemClock
+from skep.docker.engine import DockerEngines
+from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.plugins.docker.instances import DockerInstances
 from tests.contract import engine_containers, engine_local, engine_swarm
 from tests.contract.engine_bed import Bed, Check, swarm_of_two
 from tests.engines.host import HostEngine

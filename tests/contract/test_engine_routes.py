@@ -9,10 +9,10 @@ from typing import TypeVar
 
 import pytest
 
-from skep.adapters.docker import DockerEngine, DockerEngines
-from skep.adapters.docker_routes import Access
-from skep.adapters.node_image import EXAMPLE_IMAGE, build_example_image
-from skep.model.cluster import TlsFiles
+from skep.docker.engine import DockerEngine, DockerEngines
+from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.docker.routes import Access
+from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from tests.adapters.docker_settings import write_context
 from tests.contract import engine_containers, engine_local

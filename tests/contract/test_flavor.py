@@ -8,15 +8,15 @@ from random import Random
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngines
+from skep.clock import SystemClock
+from skep.docker.engine import DockerEngines
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health, Phase
-from skep.plugins.docker import DockerInstances
-from skep.plugins.flavor_swarm import SwarmFlavor
+from skep.plugins.docker.instances import DockerInstances
+from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.ports import Clock, DrainRequest, Engine, Engines, FlavorPlugin
 from tests.conditions import until
 from tests.engines.host import HostEngine

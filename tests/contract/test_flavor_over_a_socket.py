@@ -5,10 +5,8 @@ import time
 from pathlib import Path
 from random import Random
 
-from skep.adapters.plugin_folder import PluginFolder
-from skep.server.plugin_socket import answer_on, plugin_socket
-from skep.server.rpc import rpc_app
-from skep.server.rpc_services import flavor_methods
+from skep.infrakit.remote_plugins import PluginFolder
+from skep.infrakit.rpc_server import answer_on, flavor_methods, plugin_socket, rpc_app
 from tests.contract.test_flavor import Stage, a_swarm_lives
 from tests.sim.world import World
 

@@ -10,22 +10,20 @@ from random import Random
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.plugin_folder import PluginFolder
+from skep.clock import SystemClock
+from skep.infrakit.remote_plugins import PluginFolder
+from skep.infrakit.rpc_server import answer_on, flavor_methods, plugin_socket, rpc_app
 from skep.model.errors import InvalidError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health, Phase
-from skep.plugins.flavor_combo import ComboFlavor
-from skep.plugins.flavor_swarm import SwarmFlavor
-from skep.plugins.flavor_vanilla import VanillaFlavor
-from skep.plugins.flavor_zookeeper import ZookeeperFlavor
+from skep.plugins.flavors.combo import ComboFlavor
+from skep.plugins.flavors.swarm import SwarmFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
+from skep.plugins.flavors.zookeeper import ZookeeperFlavor
 from skep.plugins.registry import PluginRegistry
 from skep.ports import DrainRequest, FlavorPlugin
-from skep.server.plugin_socket import answer_on, plugin_socket
-from skep.server.rpc import rpc_app
-from skep.server.rpc_services import flavor_methods
 from tests.fakes.clusters import FakeClusters
 from tests.fakes.kernel import QUICK
 from tests.sim.world import World

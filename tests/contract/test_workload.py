@@ -9,12 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngine, DockerEngines
-from skep.adapters.node_image import build_example_image
-from skep.control.hidden import CLASSIC_AGE_S
-from skep.model.cluster import ClusterKind, StaticCluster
-from skep.model.engine import Container
+from skep.clock import SystemClock
+from skep.controller.container_inventory import CLASSIC_AGE_S
+from skep.docker.engine import DockerEngine, DockerEngines
+from skep.docker.node_image import build_example_image
+from skep.model.engine import ClusterKind, Container, StaticCluster
 from skep.ports import Clock, Engine, Engines
 from tests.contract.engine_bed import swarm_of_two
 from tests.contract.workload_bed import IMAGE, OTHER_IMAGE, STATE_LABEL, Bed, Check, Replica, engine_bed

@@ -6,14 +6,13 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
-from skep.adapters.node_image import EXAMPLE_IMAGE
-from skep.control.core import Core
-from skep.model.cluster import ClusterKind
-from skep.model.engine import Container
+from skep.controller.control_plane import Core
+from skep.docker.node_image import EXAMPLE_IMAGE
+from skep.model.engine import ClusterKind, Container
 from skep.model.spec import Key, Kind
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from skep.ports import Clock, Engine
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
 
 T = TypeVar("T")
 

@@ -5,15 +5,15 @@ import random
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook
-from skep.control.core import Core, Options, World
-from skep.control.endpoints import EngineBook
-from skep.control.hidden import CLASSIC_AGE_S
-from skep.control.hub import Hub
-from skep.model.cluster import StaticCluster
+from skep.controller.clusters import ClusterBook
+from skep.controller.container_inventory import CLASSIC_AGE_S
+from skep.controller.control_plane import Core, Options, World
+from skep.controller.engines import EngineBook
+from skep.controller.event_watch import Hub
+from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Clock, Engines
+from skep.store.memory import MemoryStore
 from tests.sim.controller import PlainSecrets
 
 

@@ -7,15 +7,13 @@ from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, cast
 
-from skep.control.hidden import CLASSIC_AGE_S
-from skep.control.keepers import PREFIX
-from skep.model.cluster import ClusterKind
-from skep.model.engine import Service
-from skep.model.request import ApplyOptions
+from skep.controller.container_inventory import CLASSIC_AGE_S
+from skep.controller.ownership import PREFIX
+from skep.model.engine import ClusterKind, Service
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.view import KeyView
-from skep.specs.source import SourceFile
+from skep.model.views import ApplyOptions, KeyView
+from skep.specs.parse import SourceFile
 from tests.contract.workload_bed import IMAGE, OTHER_IMAGE, STATE_LABEL, Bed, Check, name
 
 

@@ -1,6 +1,6 @@
 """What is given up, says so, and is tried again when people ask for it, whatever it runs on (semantics.md W38)."""
 
-from skep.model.cluster import ClusterKind
+from skep.model.engine import ClusterKind
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
 from tests.contract.workload_bed import Bed, Check, name

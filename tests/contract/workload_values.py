@@ -3,8 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, cast
 
-from skep.model.cluster import ClusterKind
-from skep.model.platform import architecture
+from skep.model.engine import ClusterKind, architecture
 from skep.ports import Reveals
 from tests.contract.workload_bed import Bed, Check, Replica, name
 

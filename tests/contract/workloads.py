@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 
-from skep.model.cluster import ClusterKind
+from skep.model.engine import ClusterKind
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType

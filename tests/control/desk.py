@@ -3,25 +3,21 @@
 from collections.abc import Sequence
 from random import Random
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.catalog import Catalog
-from skep.control.clashes import Clashes
-from skep.control.clusters import ClusterBook
-from skep.control.consequences import Consequences
-from skep.control.destinations import Destinations
-from skep.control.endpoints import EngineBook
-from skep.control.harm import Harm
-from skep.control.intake import Intake
-from skep.control.journal import Journal
-from skep.control.topology import Topology
-from skep.control.validate import Validator
-from skep.model.cluster import StaticCluster
+from skep.controller.admission import Destinations, Harm, Validator
+from skep.controller.clusters import ClusterBook, Topology
+from skep.controller.commands import Intake
+from skep.controller.conflicts import Clashes
+from skep.controller.engines import EngineBook
+from skep.controller.preview import Consequences
+from skep.controller.repository import Catalog, Journal
+from skep.model.engine import StaticCluster
 from skep.model.spec import Key
 from skep.model.state import Record
-from skep.plugins.flavor_swarm import SwarmFlavor
-from skep.plugins.flavor_vanilla import VanillaFlavor
+from skep.plugins.flavors.swarm import SwarmFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
+from skep.store.memory import MemoryStore
 from tests.sim.controller import texts
 from tests.sim.loop import SimClock
 from tests.sim.world import World

@@ -4,9 +4,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
-from skep.control.endpoints import EngineBook
-from skep.model.cluster import ClusterSight, EngineState, StaticCluster
-from skep.model.engine import EngineInfo
+from skep.controller.engines import EngineBook
+from skep.model.engine import ClusterSight, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import UnavailableError
 from tests.sim.loop import SimClock, run
 

@@ -6,20 +6,19 @@ from contextlib import contextmanager
 from dataclasses import replace
 from random import Random
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.adoptions import Adoptions
-from skep.control.container_level import ContainerLevel
-from skep.control.containers import ContainerActuator
-from skep.control.documents import SpecDocument
-from skep.control.endpoints import EngineBook
-from skep.control.keepers import Keepers, Lives
-from skep.control.levels import Resolved
-from skep.model.cluster import StaticCluster
-from skep.model.engine import Container, EngineInfo, Image
+from skep.controller.adoption import Adoptions
+from skep.controller.backend import Resolved
+from skep.controller.container_workloads import ContainerLevel
+from skep.controller.containers import ContainerActuator
+from skep.controller.engines import EngineBook
+from skep.controller.ownership import Keepers, Lives
+from skep.model.engine import Container, EngineInfo, Image, StaticCluster
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Entry, Limits, Observed, Phase, Record
 from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument
+from skep.store.memory import MemoryStore
 from tests.fakes.engine import SCHEME, FakeEngine, FakeEngines
 from tests.fakes.host import FakeContainer, Host
 from tests.fakes.kernel import QUICK, Faults, Kernel

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 
-from skep.control.infrakit_manager import Manager
+from skep.infrakit.manager import Manager
 from tests.conditions import until
 from tests.fakes.groups import Cloud, FakeGroups, FakeGroupStore, FakeLeadership, Throne
 from tests.sim.loop import SimClock

@@ -4,12 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.documents import encode, spec_path
-from skep.model.adopted import Adopted
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Restart
-from skep.model.state import Entry, Ledger, Life, Member, Record
+from skep.model.state import Adopted, Entry, Ledger, Life, Member, Record
+from skep.store.documents import encode, spec_path
 from tests.control.lab import IMAGE, WEB, Lab, creation, document_of, nobody, on, removal
 from tests.fakes.host import FakeContainer
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.adoptions import Adoptions
-from skep.control.documents import adopted_path, encode, spec_path
-from skep.model.adopted import Adopted
+from skep.controller.adoption import Adoptions
 from skep.model.errors import NotReadyError, StaleTermError
 from skep.model.spec import Key, Kind
+from skep.model.state import Adopted
+from skep.store.documents import adopted_path, encode, spec_path
+from skep.store.memory import MemoryStore
 from tests.control.lab import document_of
 
 WEB = Key(Kind.WORKLOAD, "web")

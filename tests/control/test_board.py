@@ -3,12 +3,12 @@
 import asyncio
 from dataclasses import replace
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.board import MADE_AT_ONCE, Board
-from skep.control.catalog import Author, Catalog
-from skep.control.documents import SpecDocument
+from skep.controller.repository import Author, Catalog
+from skep.controller.views import MADE_AT_ONCE, Board
 from skep.model.spec import Key, Kind
-from skep.model.view import KeyView
+from skep.model.views import KeyView
+from skep.store.documents import SpecDocument
+from skep.store.memory import MemoryStore
 from tests.control.values import WEB, WORKERS
 
 ANN = Author("ann", 0.0)

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.catalog import Author, Catalog, found
+from skep.controller.repository import Author, Catalog, found
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.specs.canonical import to_json
+from skep.store.memory import MemoryStore
 from tests.control.values import WEB, WORKERS
 
 ANN = Author("ann", 5.0)

@@ -5,13 +5,13 @@ from random import Random
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook, Formers
-from skep.control.endpoints import EngineBook
-from skep.model.cluster import StaticCluster
+from skep.controller.clusters import ClusterBook, Formers
+from skep.controller.engines import EngineBook
+from skep.model.engine import StaticCluster
 from skep.model.errors import NotReadyError, StaleTermError
 from skep.model.machine import InstanceSpec
 from skep.model.state import ClusterManager
+from skep.store.memory import MemoryStore
 from tests.fakes.instances import Machine
 from tests.sim.loop import SimClock, run
 from tests.sim.world import World

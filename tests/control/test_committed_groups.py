@@ -5,14 +5,7 @@ import asyncio
 import pytest
 from structlog.testing import capture_logs
 
-from skep.model.errors import (
-    ConflictError,
-    NotFoundError,
-    RefusedError,
-    RejectedError,
-    SkepError,
-    UnavailableError,
-)
+from skep.model.errors import ConflictError, NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.model.machine import CommittedGroup
 from tests.conditions import until
 from tests.fakes.foreign import tagged

@@ -5,16 +5,16 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.documents import Pause
-from skep.control.fixing import image_held
+from skep.controller.image_digests import image_held
 from skep.model.engine import Image
 from skep.model.errors import UnavailableError
 from skep.model.plan import NoteKind
 from skep.model.spec import FileRef, Port, Restart, WorkloadSpec
 from skep.model.state import Desired, Ledger, Observed, Record, Revision
-from skep.planning.conditions import is_converged
-from skep.planning.planner import plan
+from skep.planner.conditions import is_converged
+from skep.planner.planner import plan
 from skep.specs.canonical import to_json
+from skep.store.documents import Pause
 from tests.control.lab import IMAGE, WEB, Lab, creation, document_of, nobody, on
 from tests.sim.loop import run
 

@@ -4,16 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.container_views import hosts_of, names_of
-from skep.control.moment import Now
-from skep.control.reconcile import Seen
-from skep.control.views import described, key_view
-from skep.model.cluster import ClusterKind, ClusterSight, EngineState
-from skep.model.engine import Container
+from skep.controller.reconciler import Seen
+from skep.controller.replica_views import Now, hosts_of, names_of
+from skep.controller.views import described, key_view
+from skep.model.engine import ClusterKind, ClusterSight, Container, EngineState
 from skep.model.plan import ActionKind, Plan, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Entry, Failure, Ledger, Record
-from skep.model.view import KeyView, MemberView
+from skep.model.views import KeyView, MemberView
 from tests.control.lab import WEB, Lab, document_of
 from tests.sim.loop import run
 

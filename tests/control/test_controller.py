@@ -10,15 +10,15 @@ from random import Random
 import pytest
 from structlog.testing import capture_logs
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.board import Board
-from skep.control.catalog import Author, Catalog
-from skep.control.controller import PAUSE_MAX_S, PAUSE_MIN_S, Bucket, Controller
-from skep.control.documents import SpecDocument
-from skep.control.reconcile import Turn
+from skep.controller.reconciler import Turn
+from skep.controller.repository import Author, Catalog
+from skep.controller.views import Board
+from skep.controller.worker import PAUSE_MAX_S, PAUSE_MIN_S, Bucket, Controller
 from skep.model.errors import BugError, StaleTermError, UnavailableError
 from skep.model.spec import Key, Kind
-from skep.model.view import KeyView
+from skep.model.views import KeyView
+from skep.store.documents import SpecDocument
+from skep.store.memory import MemoryStore
 from tests.control.values import WEB, WORKERS
 from tests.sim.loop import SimClock, run
 

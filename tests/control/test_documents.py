@@ -5,7 +5,14 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from skep.control.documents import (
+from skep.model.errors import RefusedError
+from skep.model.plan import ActionKind
+from skep.model.spec import GroupSpec, WorkloadSpec
+from skep.model.state import ClusterManager, ClusterState, Event, Failure, Ledger, Record, Revision, Setbacks
+from skep.planner.placement import SOURCES_MAX
+from skep.planner.restarts import COUNTS_MAX
+from skep.specs.canonical import to_json
+from skep.store.documents import (
     RECORD_BYTES_MAX,
     UNKNOWN,
     SpecDocument,
@@ -17,14 +24,6 @@ from skep.control.documents import (
     salvaged_record,
     spec_of,
 )
-from skep.model.errors import RefusedError
-from skep.model.plan import ActionKind
-from skep.model.setbacks import Setbacks
-from skep.model.spec import GroupSpec, WorkloadSpec
-from skep.model.state import ClusterManager, ClusterState, Event, Failure, Ledger, Record, Revision
-from skep.planning.restarts import COUNTS_MAX
-from skep.planning.setbacks import SOURCES_MAX
-from skep.specs.canonical import to_json
 from tests.control.values import WEB, WORKERS, creation, failure, ledger
 
 WORKLOAD = WorkloadSpec("web", "web:1", 2)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.control.drains import is_awaited
+from skep.controller.drains import is_awaited
 from skep.model.plan import ActionKind, Reason
 from skep.model.state import Entry, Ledger
 from tests.planning.notation import cattle, observed

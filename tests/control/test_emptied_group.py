@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.control.emptied_group import emptied
+from skep.infrakit.manager import emptied
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup
 

@@ -4,9 +4,8 @@ import asyncio
 
 import pytest
 
-from skep.control.endpoints import PATIENCE_S, PROBE_S, TRUST_S
-from skep.model.cluster import ClusterKind
-from skep.model.engine import EngineInfo
+from skep.controller.engines import PATIENCE_S, PROBE_S, TRUST_S
+from skep.model.engine import ClusterKind, EngineInfo
 from skep.model.errors import NotFoundError
 from tests.control.engine_place import CLASSIC, FIVE, GONE, MANAGER, NO_QUORUM, PLAIN, WORKER, Place, in_place, info
 from tests.sim.loop import run

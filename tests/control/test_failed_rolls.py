@@ -4,14 +4,14 @@ from typing import Literal
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.documents import SpecDocument
-from skep.control.failed_rolls import FailedRolls
-from skep.control.pauses import as_settled
-from skep.control.records import Records
+from skep.controller.reconciler import FailedRolls
+from skep.controller.repository import Records
+from skep.controller.revisions import as_settled
 from skep.model.errors import StaleTermError, UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.state import Desired, Failure, Ledger, Limits, Record
+from skep.store.documents import SpecDocument
+from skep.store.memory import MemoryStore
 from tests.control.desk import Desk
 from tests.control.test_intake import at_a_desk
 from tests.control.values import WEB

@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from skep.control.fixing import fixed_on_swarm
+from skep.controller.image_digests import fixed_on_swarm
 from skep.model.engine import Image
 from skep.model.state import Record
 from skep.ports import Engine

@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.documents import encode
-from skep.control.keepers import PREFIX, ROUND_S, keeper_of, kept_name
+from skep.controller.ownership import PREFIX, ROUND_S, keeper_of, kept_name
 from skep.model.errors import RejectedError
 from skep.model.state import Desired, Member, Observed
+from skep.store.documents import encode
 from tests.control.lab import IMAGE, WEB, Lab, creation, document_of, nobody, on
 
 

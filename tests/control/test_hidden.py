@@ -1,6 +1,6 @@
 """What a classic Swarm manager may not show yet (semantics.md 5.4, F9)."""
 
-from skep.control.hidden import REMEMBERED_MAX, Hidden
+from skep.controller.container_inventory import REMEMBERED_MAX, Hidden
 
 
 class Time:

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.control.infrakit_manager import STATUS_TIMEOUT_S, Manager
+from skep.infrakit.manager import STATUS_TIMEOUT_S, Manager
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from tests.conditions import until
 from tests.control.manager_site import POLL_S, SOON_S, Site

@@ -9,7 +9,7 @@ from random import Random
 
 import pytest
 
-from skep.control.infrakit_manager import Manager
+from skep.infrakit.manager import Manager
 from skep.model.errors import SkepError, UnavailableError
 from tests.control.manager_site import SOON_S, Site
 from tests.fakes.groups import group

@@ -6,15 +6,8 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.control.infrakit_manager import Manager
-from skep.model.errors import (
-    Fault,
-    InvalidError,
-    RefusedError,
-    RejectedError,
-    SkepError,
-    UnavailableError,
-)
+from skep.infrakit.manager import Manager
+from skep.model.errors import Fault, InvalidError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup
 from tests.control.manager_site import POLL_S, SOON_S, Site

@@ -7,8 +7,8 @@ import pytest
 from structlog.testing import capture_logs
 
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
-from skep.model.request import ApplyOptions
 from skep.model.spec import Key
+from skep.model.views import ApplyOptions
 from tests.control.desk import Desk, file
 from tests.control.values import WEB, WORKERS
 from tests.sim.controller import group, managers, workers, workload

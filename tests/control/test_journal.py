@@ -2,9 +2,9 @@
 
 import asyncio
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.journal import Journal
+from skep.controller.repository import Journal
 from skep.model.errors import UnavailableError
+from skep.store.memory import MemoryStore
 from tests.control.values import WEB
 from tests.sim.loop import SimClock, run
 

@@ -4,13 +4,12 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from skep.control.books import Outcome, Sight
-from skep.control.ledger import advance, begin, forgive, settle
+from skep.controller.ledger import Outcome, Sight, advance, begin, forgive, settle
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.plan import Action, ActionKind, Reason
 from skep.model.state import EVERYTHING, Entry, Failure, Life, Member, Phase, Role
-from skep.planning.ends import UNSEEN
-from skep.planning.service import INTERRUPTED
+from skep.planner.restarts import UNSEEN
+from skep.planner.service_spec import INTERRUPTED
 from tests.control.values import act, creation, desired, failure, ledger, member, sight
 
 NOW_S = 100.5

@@ -4,14 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.books import Outcome, Sight
-from skep.control.documents import decode_record, encode_record
-from skep.control.ledger import forgive, settle
+from skep.controller.ledger import Outcome, Sight, forgive, settle
 from skep.model.errors import NoImageError, RejectedError, UnavailableError
 from skep.model.plan import ActionKind
-from skep.model.setbacks import Setbacks
-from skep.model.state import EVERYTHING, Desired, Entry, Failure, Ledger, Life, Limits, Member, Phase, Record
-from skep.planning.backoff import RESTART_CAP_S
+from skep.model.state import EVERYTHING, Desired, Entry, Failure, Ledger, Life, Limits, Member, Phase, Record, Setbacks
+from skep.planner.restarts import RESTART_CAP_S
+from skep.store.documents import decode_record, encode_record
 from tests.control.values import act, creation, member, sight
 from tests.control.values import desired as wanted
 

@@ -4,8 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.books import Outcome, Sight
-from skep.control.ledger import settle
+from skep.controller.ledger import Outcome, Sight, settle
 from skep.model.state import Entry
 from tests.control.test_ledger_of_containers import NOW_S, SILENT, WEB, books, dead, look, made, there
 from tests.control.values import creation, desired

@@ -4,13 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.books import Outcome
-from skep.control.documents import decode_record, encode_record
-from skep.control.ledger import forgive, settle
-from skep.model.ended import Ended
+from skep.controller.ledger import Outcome, forgive, settle
 from skep.model.errors import NoImageError
-from skep.model.state import Entry, Record
-from skep.planning.backoff import RESTART_CAP_S
+from skep.model.state import Ended, Entry, Record
+from skep.planner.restarts import RESTART_CAP_S
+from skep.store.documents import decode_record, encode_record
 from tests.control.test_ledger_of_containers import NOW_S, REFUSED, WEB, after, books, dead, look, made, there
 
 ROLL = replace(WEB, fingerprint="f2", settled="f1")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.control.endpoints import PROBE_S, TRUST_S
+from skep.controller.engines import PROBE_S, TRUST_S
 from tests.control.engine_place import FIVE, GONE, PLAIN, Place, in_place
 
 

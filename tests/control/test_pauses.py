@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.catalog import Author
-from skep.control.documents import SpecDocument, decode, encode, spec_of
-from skep.control.pauses import as_begun, as_settled, paused_by, standing_still
+from skep.controller.repository import Author
+from skep.controller.revisions import as_begun, as_settled, paused_by, standing_still
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Desired, Record
+from skep.store.documents import SpecDocument, decode, encode, spec_of
 from tests.control.desk import Desk
 from tests.control.test_intake import at_a_desk
 from tests.control.values import WEB, WORKERS

@@ -5,22 +5,18 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from random import Random
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.actions import Actions
-from skep.control.catalog import Author, Catalog
-from skep.control.consequences import Consequences
-from skep.control.documents import SpecDocument
-from skep.control.journal import Journal
-from skep.control.levels import Resolved
-from skep.control.preview import Preview
-from skep.control.reconcile import Reconciler
-from skep.control.records import Records
-from skep.control.topology import Topology
+from skep.controller.backend import Resolved
+from skep.controller.clusters import Topology
+from skep.controller.preview import Consequences, Preview
+from skep.controller.reconciler import Actions, Reconciler
+from skep.controller.repository import Author, Catalog, Journal, Records
 from skep.model.spec import FileRef, Key, WorkloadSpec
 from skep.model.state import Record
-from skep.model.view import PlanView
+from skep.model.views import PlanView
 from skep.plugins.registry import PluginRegistry
 from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument
+from skep.store.memory import MemoryStore
 from tests.control.lab import WEB, Lab
 from tests.sim.loop import run
 

@@ -7,21 +7,18 @@ from random import Random
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.actions import Actions
-from skep.control.catalog import Author, Catalog
-from skep.control.containers import ContainerActuator
-from skep.control.documents import SpecDocument
-from skep.control.journal import Journal
-from skep.control.levels import Resolved
-from skep.control.moment import Now
-from skep.control.reconcile import Reconciler, Turn
-from skep.control.records import Records
-from skep.control.views import key_view
+from skep.controller.backend import Resolved
+from skep.controller.containers import ContainerActuator
+from skep.controller.reconciler import Actions, Reconciler, Turn
+from skep.controller.replica_views import Now
+from skep.controller.repository import Author, Catalog, Journal, Records
+from skep.controller.views import key_view
 from skep.model.errors import SkepError, StaleTermError, UnavailableError
 from skep.model.state import ConditionType, Record
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument
+from skep.store.memory import MemoryStore
 from tests.control.lab import WEB, Lab
 from tests.sim.loop import run
 

@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.documents import encode_record, record_path
-from skep.control.records import Records
+from skep.controller.repository import Records
 from skep.model.errors import BugError, ConflictError, RefusedError, StaleTermError, UnavailableError
 from skep.model.state import Phase, Record
-from skep.planning.backoff import RESTART_CAP_S
+from skep.planner.restarts import RESTART_CAP_S
+from skep.store.documents import encode_record, record_path
+from skep.store.memory import MemoryStore
 from tests.control.values import WEB, WORKERS, creation, failure, ledger
 from tests.sim.loop import SimClock, run
 

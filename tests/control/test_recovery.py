@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.recovery import Asked, Survivor, choose
+from skep.controller.quorum_recovery import Asked, Survivor, choose
 from skep.model.engine import EngineInfo
 from skep.model.errors import RefusedError
 

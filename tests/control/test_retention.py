@@ -6,14 +6,13 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.catalog import Author, Catalog
-from skep.control.documents import SpecDocument, decode, encode, encode_record, record_path, spec_of, spec_path
-from skep.control.retention import kept, revision_at
-from skep.control.rollback import same_but_for_count
+from skep.controller.repository import Author, Catalog
+from skep.controller.revisions import kept, revision_at, same_but_for_count
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Spec, WorkloadSpec
 from skep.model.state import Record, Revision
 from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, decode, encode, encode_record, record_path, spec_of, spec_path
+from skep.store.memory import MemoryStore
 from tests.control.values import WEB, WORKERS
 
 MOST = 10

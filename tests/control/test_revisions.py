@@ -4,12 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.differences import changes, fields
-from skep.control.revisions import history_view
+from skep.controller.revisions import changes, fields, history_view
 from skep.model.json import RawJson
-from skep.model.request import ApplyOptions
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Port, Spec, WorkloadSpec
-from skep.model.view import FieldView
+from skep.model.views import ApplyOptions, FieldView
 from skep.specs.canonical import to_json
 from tests.control.desk import Desk, file
 from tests.control.test_intake import at_a_desk

@@ -2,12 +2,12 @@
 
 import pytest
 
-from skep.control.catalog import Author
-from skep.control.documents import spec_of
-from skep.control.rollback import sized_like, with_complete
+from skep.controller.repository import Author
+from skep.controller.revisions import sized_like, with_complete
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Spec, WorkloadSpec
 from skep.model.state import Record
+from skep.store.documents import spec_of
 from tests.control.desk import Desk, file
 from tests.control.test_intake import MANAGERS, at_a_desk
 from tests.control.values import WEB

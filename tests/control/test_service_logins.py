@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.service_logins import LOGIN_LABEL, is_renewed, with_login
+from skep.controller.services import LOGIN_LABEL, is_renewed, with_login
 from skep.model.engine import Service, Task
 
 SERVICE = Service("s1", 1, "web", {LOGIN_LABEL: "one"}, {}, "", "", 1.0, template="new", placement="here")

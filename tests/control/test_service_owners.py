@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.service_owners import taken_over
+from skep.controller.ownership import taken_over
 from skep.model.engine import Service
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject
-from skep.model.leaving import leaving
+from skep.model.service_drain import leaving
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec
-from skep.planning.service import FIRST_FORMAT, FORMAT, NO_NAMES, labelled, render
+from skep.planner.service_spec import FIRST_FORMAT, FORMAT, NO_NAMES, labelled, render
 
 WEB = WorkloadSpec("web", "skep/web:1", 4)
 

@@ -6,8 +6,8 @@ from typing import cast
 
 import pytest
 
-from skep.control.service_tasks import EXITED, EXITED_UNHEALTHY, asks_for_nodes, counted
-from skep.control.services import until_stopped
+from skep.controller.service_status import EXITED, EXITED_UNHEALTHY, asks_for_nodes, counted
+from skep.controller.services import until_stopped
 from skep.model.engine import Node, Service, Task
 from skep.model.plan import NoteKind
 from skep.model.spec import HealthCheck, Restart, WorkloadSpec

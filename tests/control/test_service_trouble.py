@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from skep.control.service_trouble import Trouble, trouble_of
+from skep.controller.service_status import Trouble, trouble_of
 from skep.model.engine import Task
 from skep.model.plan import NoteKind as N
 

@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from skep.control.service_undo import (
+from skep.controller.service_undo import (
     SERVED_LABEL,
     crashes_late,
     gone_back,
@@ -18,7 +18,7 @@ from skep.control.service_undo import (
     until_back,
 )
 from skep.model.engine import Service, Task
-from skep.model.leaving import UNDONE_LABEL
+from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import Rolling
 from skep.ports import Engine
 from tests.control.lab import Lab

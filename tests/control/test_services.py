@@ -7,18 +7,17 @@ from typing import Any, cast
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook
-from skep.control.endpoints import EngineBook
-from skep.control.service_doubles import Doubles
-from skep.control.service_owners import Owner
-from skep.control.services import SLOT, ServiceActuator, Workload
+from skep.controller.clusters import ClusterBook
+from skep.controller.engines import EngineBook
+from skep.controller.ownership import Owner
+from skep.controller.services import SLOT, Doubles, ServiceActuator, Workload
 from skep.model.engine import Node, Service, Task
 from skep.model.json import Json, JsonObject
 from skep.model.spec import Key, Kind, Restart, WorkloadSpec
 from skep.model.state import Desired, Member
-from skep.planning.service import DOUBLED, FAILED, INTERRUPTED, MOVED, NO_NAMES, render
+from skep.planner.service_spec import DOUBLED, FAILED, INTERRUPTED, MOVED, NO_NAMES, render
 from skep.ports import Engine
+from skep.store.memory import MemoryStore
 from tests.control.lab import Lab, nobody, removal
 from tests.fakes.engine import FakeEngines
 from tests.sim.loop import run

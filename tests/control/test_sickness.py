@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.control.sickness import Sickness
 from skep.model.state import EVERYTHING, HEALTH, Life, Observed
+from skep.planner.health import Sickness
 from tests.control.values import WORKERS, desired, member
 
 GROUP = desired()

@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable
 import pytest
 from structlog.testing import capture_logs
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.core import Core
-from skep.specs.source import SourceFile
+from skep.controller.control_plane import Core
+from skep.specs.parse import SourceFile
+from skep.store.memory import MemoryStore
 from tests.sim.container_run import farm
 from tests.sim.loop import run
 

@@ -2,13 +2,13 @@
 
 import pytest
 
-from skep.control.documents import SpecDocument
-from skep.control.surroundings import STANDSTILL_S, Groups, Standing, is_newer
-from skep.control.topology import Place, Topology
+from skep.controller.clusters import Place, Topology
+from skep.controller.group_readiness import STANDSTILL_S, Groups, Standing, is_newer
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Entry, Ledger, Record, Revision, Role
 from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument
 from tests.control.values import WEB, WORKERS
 from tests.sim.loop import SimClock, run
 

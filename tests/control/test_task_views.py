@@ -5,18 +5,17 @@ from random import Random
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook
-from skep.control.endpoints import EngineBook
-from skep.control.moment import Now
-from skep.control.service_owners import Owner
-from skep.control.service_tasks import STOPPED
-from skep.control.services import ServiceActuator, Workload
-from skep.control.task_views import with_tasks
+from skep.controller.clusters import ClusterBook
+from skep.controller.engines import EngineBook
+from skep.controller.ownership import Owner
+from skep.controller.replica_views import Now, with_tasks
+from skep.controller.service_status import STOPPED
+from skep.controller.services import ServiceActuator, Workload
 from skep.model.engine import Task
 from skep.model.spec import Restart, WorkloadSpec
-from skep.model.view import MemberView
-from skep.planning.outlook import LEFT_ALONE
+from skep.model.views import MemberView
+from skep.planner.forecast import LEFT_ALONE
+from skep.store.memory import MemoryStore
 from tests.control.lab import Lab
 from tests.fakes.engine import FakeEngines
 from tests.server.front_double import WORKLOAD

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.control.topology import Topology
+from skep.controller.clusters import Topology
 from skep.model.spec import Key
 from skep.model.state import Role
 from tests.control.desk import Desk

@@ -4,13 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.container_listings import Found
-from skep.control.unowned import Place, choose, mismatch, place_of
-from skep.model.adopted import Adopted
+from skep.controller.adoption import Place, choose, mismatch, place_of
+from skep.controller.container_inventory import Found
 from skep.model.engine import Container
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, Kind, Port, WorkloadSpec
-from skep.model.state import Desired, Entry, Life, Member
+from skep.model.state import Adopted, Desired, Entry, Life, Member
 from tests.control.lab import creation
 
 OLD = Container("c1", "old1", "web:1", "running", {}, 1.0, image_id="sha256:1")

@@ -6,15 +6,13 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook
-from skep.control.endpoints import EngineBook
-from skep.control.hub import Hub
-from skep.control.watch import Watch
-from skep.model.cluster import StaticCluster
-from skep.model.engine import EngineEvent, EngineInfo
+from skep.controller.clusters import ClusterBook
+from skep.controller.engines import EngineBook
+from skep.controller.event_watch import Hub, Watch
+from skep.model.engine import EngineEvent, EngineInfo, StaticCluster
 from skep.model.errors import UnavailableError
 from skep.model.spec import Key, Kind
+from skep.store.memory import MemoryStore
 from tests.sim.loop import SimClock, run
 
 PLAIN = EngineInfo("id", "host", "1", "1.41", "Linux", "inactive", "", "", False, "", "", "2", "overlay2")

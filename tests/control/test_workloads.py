@@ -5,15 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.container_level import ContainerLevel
-from skep.control.containers import ContainerActuator
-from skep.control.documents import SpecDocument
-from skep.control.levels import Resolved
-from skep.control.topology import Topology
-from skep.control.workloads import NowhereActuator, Workloads
+from skep.controller.backend import Resolved
+from skep.controller.clusters import Topology
+from skep.controller.container_workloads import ContainerLevel
+from skep.controller.containers import ContainerActuator
+from skep.controller.workloads import NowhereActuator, Workloads
 from skep.model.errors import NotReadyError
 from skep.model.state import EVERYTHING, Desired, Member, Observed, Record
 from skep.plugins.registry import PluginRegistry
+from skep.store.documents import SpecDocument
 from tests.control.lab import WEB, Lab, creation, document_of
 from tests.sim.loop import run
 

@@ -13,7 +13,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
-from skep.adapters.node_image import EXAMPLE_IMAGE
+from skep.docker.node_image import EXAMPLE_IMAGE
 from tests.e2e.proxied import CREATE, ProxiedSkep, asked_blindly, workload
 from tests.e2e.waiting import WITHIN_S, eventually, phase
 from tests.e2e.watch import Watch

@@ -14,8 +14,8 @@ import pytest
 from ruamel.yaml import YAML
 
 from skep import __version__
-from skep.adapters.docker import DockerEngine
-from skep.adapters.node_image import build_example_image
+from skep.docker.engine import DockerEngine
+from skep.docker.node_image import build_example_image
 from tests.e2e.waiting import WITHIN_S
 from tests.engines.certificates import Authority
 from tests.engines.host import HostEngine

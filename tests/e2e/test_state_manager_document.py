@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngines
+from skep.clock import SystemClock
+from skep.docker.engine import DockerEngines
 from tests.e2e.state_manager import (
     BIN,
     BUNDLE,

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.adapters.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from tests.e2e.machine import ask, docker
 from tests.e2e.waiting import eventually
 from tests.engines.host import HostEngine

@@ -9,7 +9,7 @@ from typing import TypeVar
 import pytest
 from aiohttp import web
 
-from skep.adapters.docker import DockerEngine
+from skep.docker.engine import DockerEngine
 from skep.model.errors import RejectedError, UnavailableError
 from tests.conditions import until
 from tests.engines.proxy import Fault, Held, Proxy, cached, deaf, delayed, dropped, lost, refused, silent

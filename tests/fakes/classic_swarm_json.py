@@ -3,7 +3,7 @@
 import json
 from datetime import UTC, datetime
 
-from skep.adapters.docker_read_containers import HOST_DOWN
+from skep.docker.decode import HOST_DOWN
 from skep.model.engine import Container, EngineEvent
 
 _STATUSES = {"running": "Up 1 second", "created": "Created", "paused": "Up 1 second (Paused)", "dead": "Dead"}

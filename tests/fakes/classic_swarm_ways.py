@@ -8,10 +8,10 @@ from pathlib import Path
 
 from aiohttp import web
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.docker_errors import engine_error
-from skep.adapters.docker_wire import SILENCE_S, Lane, Request, Wire
-from skep.model.cluster import StaticCluster
+from skep.docker.connection import SILENCE_S, Lane, Request, Wire
+from skep.docker.engine import DockerEngine
+from skep.docker.errors import engine_error
+from skep.model.engine import StaticCluster
 from skep.model.errors import UnavailableError
 from tests.fakes.classic_swarm import Answer, Asked, ClassicSwarm
 

@@ -12,8 +12,8 @@ from libcloud.compute.base import Node, NodeAuthSSHKey, NodeImage, NodeLocation,
 from libcloud.compute.drivers.dummy import DummyNodeDriver
 from libcloud.compute.types import NodeState
 
-from skep.plugins.cloud_account import CALL_TIMEOUT_S, Account
-from skep.plugins.cloud_dialects import Dialect, Request
+from skep.plugins.cloud.account import CALL_TIMEOUT_S, Account
+from skep.plugins.cloud.tags import Dialect, Request
 from skep.ports import Clock
 
 DIALECT = Dialect(

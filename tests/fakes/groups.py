@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from skep.infrakit.ports import GroupDocument, LeaderStatus
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
-from skep.model.group_document import GroupDocument, LeaderStatus
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription
 

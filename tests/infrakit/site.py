@@ -6,15 +6,15 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from random import Random
 
-from skep.adapters.docker import DockerEngines
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook
-from skep.control.committed_groups import CommittedGroups
-from skep.control.core import Core, Options, World
-from skep.control.endpoints import EngineBook
-from skep.control.hub import Hub
+from skep.controller.clusters import ClusterBook
+from skep.controller.control_plane import Core, Options, World
+from skep.controller.engines import EngineBook
+from skep.controller.event_watch import Hub
+from skep.docker.engine import DockerEngines
+from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription
+from skep.store.memory import MemoryStore
 from tests.conditions import until
 from tests.fakes.foreign import ForeignFlavor, ForeignInstances, ForeignPlugins
 from tests.sim.controller import PlainSecrets

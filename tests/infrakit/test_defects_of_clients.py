@@ -11,9 +11,8 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.plugin_folder import PluginFolder
-from skep.adapters.rpc import DEADLINES, Deadline
-from skep.adapters.rpc_plugins import RemoteGroup
+from skep.infrakit.remote_plugins import PluginFolder, RemoteGroup
+from skep.infrakit.rpc_client import DEADLINES, Deadline
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec

@@ -4,10 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.group_store_file import FileGroupStore
-from skep.adapters.leader_file import FileLeadership
-from skep.control.infrakit_manager import Manager
+from skep.clock import SystemClock
+from skep.infrakit.manager import Manager
+from skep.infrakit.manager_state import FileGroupStore, FileLeadership
 from skep.model.errors import RejectedError
 from tests.control.manager_site import POLL_S, Site
 from tests.fakes.groups import FakeGroups, FakeGroupStore, group

@@ -15,11 +15,10 @@ from pathlib import Path
 import pytest
 import structlog
 
+from skep.api.server import listen_unix
+from skep.infrakit.rpc_server import flavor_methods, instance_methods, rpc_app
 from skep.model.errors import RefusedError
-from skep.plugins.flavor_vanilla import VanillaFlavor
-from skep.server.listen import listen_unix
-from skep.server.rpc import rpc_app
-from skep.server.rpc_services import flavor_methods, instance_methods
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from tests.server.plugin_doubles import InstancesDouble
 from tests.server.plugin_running import DEADLINE_S, NAME, plugin_running
 
@@ -42,7 +41,7 @@ def test_g03_a_machine_without_an_id_is_an_error(made: str | None, tmp_path: Pat
 
 def _program(home: Path) -> subprocess.Popen[str]:
     environ = {**os.environ, "HOME": str(home), "INFRAKIT_PLUGINS_DIR": str(home / "p")}
-    command = [sys.executable, "-m", "skep.programs.instance_file"]
+    command = [sys.executable, "-m", "skep.infrakit.programs.instance_file"]
     return subprocess.Popen(command, env=environ, stderr=subprocess.PIPE, text=True)
 
 

@@ -5,11 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control import service_undo
 from skep.model.engine import Service
 from skep.model.json import Json
-from skep.model.leaving import OWN_LABELS, UNDONE_LABEL, is_settled, leaving, may_go_first, nodes_left, returned
-from skep.planning.service import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.model.service_drain import OWN_LABELS, is_settled, leaving, may_go_first, nodes_left, returned
+from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 
 LABELS = {CONTROLLER_LABEL: "skep", WORKLOAD_LABEL: "web", "team": "blue"}
 UPDATE = {"Parallelism": 2, "Order": "start-first", "FailureAction": "pause"}
@@ -25,7 +24,6 @@ SERVICE = Service("s1", 1, "web", LABELS, SPEC, "", "", 0.0)
 
 def test_the_labels_are_those_that_skep_gives() -> None:
     assert {CONTROLLER_LABEL, WORKLOAD_LABEL} == OWN_LABELS
-    assert UNDONE_LABEL == service_undo.UNDONE_LABEL
 
 
 @pytest.mark.parametrize("nodes", [("n1",), ("n1", "n2")])

@@ -21,7 +21,6 @@ import re
 from dataclasses import replace
 
 from skep.model.plan import Action, ActionKind, Reason
-from skep.model.setbacks import Setbacks
 from skep.model.spec import Key, Kind
 from skep.model.state import (
     EVERYTHING,
@@ -38,6 +37,7 @@ from skep.model.state import (
     Phase,
     Progress,
     Role,
+    Setbacks,
 )
 
 NEW, OLD = "new", "old"

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from skep.model.spec import Mount, Restart, Rolling, WorkloadSpec
-from skep.planning import adoption
-from skep.planning.adoption import over_adopted, staying
-from skep.planning.service import NO_NAMES, labelled, render
+from skep.planner import service_adoption
+from skep.planner.service_adoption import over_adopted, staying
+from skep.planner.service_spec import NO_NAMES, labelled, render
 
 SMALL = WorkloadSpec("web", "web:1", 2)
 CONTAINER: dict[str, Any] = {
@@ -48,7 +48,7 @@ def followed(live: dict[str, Any] = LIVE, **said: Any) -> Any:
     """The live service after skep has sent a spec."""
     spec = replace(SMALL, **said)
     rendered = render(spec, spec.image, "skep", NO_NAMES)
-    return over_adopted(live, adoption.said(rendered, spec), labelled(rendered, "u1", "f1"))
+    return over_adopted(live, service_adoption.said(rendered, spec), labelled(rendered, "u1", "f1"))
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_a_mount_that_is_added_leaves_the_options_of_another() -> None:
 
 def test_what_stays_is_named() -> None:
     spec = replace(SMALL, env=(("A", "c"),))
-    assert staying(LIVE, adoption.said(render(spec, "web:1", "skep", NO_NAMES), spec)) == (
+    assert staying(LIVE, service_adoption.said(render(spec, "web:1", "skep", NO_NAMES), spec)) == (
         "TaskTemplate.ContainerSpec.Hostname",
         "TaskTemplate.ContainerSpec.ReadOnly",
         "TaskTemplate.ContainerSpec.Mounts",

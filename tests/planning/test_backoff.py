@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.planning.backoff import JITTER, RESTART_CAP_S, create_delay_s, start_delay_s
+from skep.planner.restarts import JITTER, RESTART_CAP_S, create_delay_s, start_delay_s
 
 MIDDLE = 0.5
 

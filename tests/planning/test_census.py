@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.planning.census import Census, is_current, keep_order, removal_order, take
+from skep.planner.members import Census, is_current, keep_order, removal_order, take
 from tests.planning.notation import cattle, ledger, member, observed, pets
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.state import Desired
-from skep.planning.check import check_plan
+from skep.planner.invariants import check_plan
 from tests.planning.notation import OLD, cattle, ledger, numbered, observed
 
 

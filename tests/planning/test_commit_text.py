@@ -2,8 +2,8 @@
 
 import pytest
 
+from skep.infrakit.group_plugin import Committed, Live, commit_text
 from skep.model.spec import Allocation
-from skep.planning.commit_text import Committed, Live, commit_text
 
 
 def sized(size: int, sha: str = "new") -> Committed:

@@ -20,7 +20,7 @@ from skep.model.state import (
     Member,
     Observed,
 )
-from skep.planning.conditions import conditions, is_converged
+from skep.planner.conditions import conditions, is_converged
 
 KEY = Key(Kind.GROUP, "workers")
 TWO = Desired(KEY, 1, 2, "f1")

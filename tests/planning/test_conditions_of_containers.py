@@ -6,8 +6,8 @@ import pytest
 
 from skep.model.plan import NoteKind
 from skep.model.state import Condition, ConditionType, Desired, Observed
-from skep.planning.conditions import conditions, is_converged, unproven_s
-from skep.planning.planner import plan
+from skep.planner.conditions import conditions, is_converged, unproven_s
+from skep.planner.planner import plan
 from tests.planning.notation import ledger, member, numbered, observed, service
 from tests.planning.row import NOW_S
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from skep.controller.machine_identity import _stable, as_config_sha, config_sha, go_1_7_float, go_float
 from skep.model.json import NULL, RawJson
-from skep.planning.confighash import _stable, as_config_sha, config_sha, go_1_7_float, go_float
 
 DATA = Path(__file__).parents[1] / "data"
 

@@ -5,11 +5,10 @@ from typing import Any
 
 import pytest
 
-from skep.model.cluster import ClusterKind, EngineState
-from skep.model.engine import Container
+from skep.model.engine import ClusterKind, Container, EngineState
 from skep.model.spec import FileRef, Mount, Port, Restart, Rolling, WorkloadSpec
 from skep.model.state import Health, Life
-from skep.planning.container import (
+from skep.planner.container_spec import (
     RESCHEDULE_LABEL,
     detail_of,
     endpoint_refusal,

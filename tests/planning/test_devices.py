@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 
 from skep.model.spec import Device, Gpus
-from skep.planning.container import render
-from skep.planning.devices import swarm_refusal
-from skep.planning.service import fingerprint
+from skep.planner.container_spec import render, swarm_refusal
+from skep.planner.service_spec import fingerprint
 from tests.planning.test_service import SMALL, plain
 
 FUSE = Device("/dev/fuse", "/dev/fuse")

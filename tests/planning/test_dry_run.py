@@ -5,8 +5,7 @@ from dataclasses import replace
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Desired, Failure, Ledger, Limits, Observed
-from skep.planning.dry_run import unhurried
-from skep.planning.planner import plan
+from skep.planner.planner import plan, unhurried
 
 NINE = Desired(Key(Kind.WORKLOAD, "web"), 1, 9, "f1", numbered=True, sources=("a", "b"), limits=Limits(parallel=4))
 FAILED = Failure("", ActionKind.CREATE, 3, 100.0, "no such image")

@@ -7,8 +7,7 @@ import pytest
 
 from skep.model.plan import REMOVALS, Action, ActionKind
 from skep.model.state import Desired, Health, Ledger, Life, Member, Observed
-from skep.planning.effects import of_members, of_replicas
-from skep.planning.planner import plan
+from skep.planner.planner import of_members, of_replicas, plan
 from tests.planning.notation import NEW, cattle, managers, numbered, observed, pets
 from tests.planning.row import NOW_S
 

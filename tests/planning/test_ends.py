@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.model.ended import Ended
-from skep.planning.ends import UNSEEN, is_news, noted
+from skep.model.state import Ended
+from skep.planner.restarts import UNSEEN, is_news, noted
 from tests.planning.notation import observed
 
 TOLD = (Ended("a", ("m1",)),)

@@ -5,8 +5,8 @@ import pytest
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import Entry, Phase
-from skep.planning.explain import explain, explain_action, explain_entry, explain_note
-from skep.planning.service import DOUBLED, RENEWED
+from skep.planner.messages import explain, explain_action, explain_entry, explain_note
+from skep.planner.service_spec import DOUBLED, RENEWED
 
 R, A = Reason, ActionKind
 

@@ -6,10 +6,9 @@ import pytest
 
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.state import ConditionType, Desired, Limits, Member, Observed
-from skep.planning.conditions import conditions, is_converged
-from skep.planning.failing import why_failed
-from skep.planning.planner import plan
-from skep.planning.progress import advanced
+from skep.planner.conditions import advanced, conditions, is_converged
+from skep.planner.planner import plan
+from skep.planner.rollout import why_failed
 from tests.planning.notation import NUMBERED_LIMITS, OLD, ledger, numbered, observed, service
 from tests.planning.row import NOW_S
 

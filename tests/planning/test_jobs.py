@@ -6,11 +6,11 @@ import pytest
 
 from skep.model.plan import NoteKind
 from skep.model.state import Desired, Health, Ledger, Member, Observed
-from skep.planning.check import check_plan
-from skep.planning.conditions import conditions, is_converged
-from skep.planning.jobs import recorded, remaining
-from skep.planning.planner import plan
-from skep.planning.restarts import recounted
+from skep.planner.conditions import conditions, is_converged
+from skep.planner.invariants import check_plan
+from skep.planner.planner import plan
+from skep.planner.replicas import recorded, remaining
+from skep.planner.restarts import recounted
 from tests.planning.notation import ledger, numbered, observed
 from tests.planning.row import NOW_S
 

@@ -7,8 +7,7 @@ import pytest
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Failure, Ledger, Record
-from skep.planning.conditions import UNSEEN
-from skep.planning.news import News, news
+from skep.planner.messages import UNSEEN, News, news
 
 WEB = Key(Kind.WORKLOAD, "web")
 WORKERS = Key(Kind.GROUP, "workers")

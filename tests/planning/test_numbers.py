@@ -7,7 +7,7 @@ import pytest
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import Desired, Entry, Ledger, Life, Member, Observed
-from skep.planning.numbers import coming, going
+from skep.planner.planner import coming, going
 
 KEY = Key(Kind.WORKLOAD, "web")
 FIVE = Desired(KEY, 1, 5, "f", numbered=True)

@@ -4,9 +4,9 @@ import pytest
 
 from skep.model.plan import ActionKind
 from skep.model.state import Desired, Member
-from skep.planning.explain import AS_BEFORE
-from skep.planning.outlook import LEFT_ALONE, Next, Outlook
-from skep.planning.planner import plan
+from skep.planner.forecast import LEFT_ALONE, Next, Outlook
+from skep.planner.messages import AS_BEFORE
+from skep.planner.planner import plan
 from tests.planning.notation import OLD, cattle, ledger, numbered, observed, pets
 from tests.planning.row import NOW_S, Row
 from tests.planning.rows import ROWS

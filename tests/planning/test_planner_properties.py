@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from skep.model.plan import Action, ActionKind, NoteKind, Plan
 from skep.model.state import Desired, Entry, Ledger, Observed
-from skep.planning.check import check_plan
-from skep.planning.planner import plan
+from skep.planner.invariants import check_plan
+from skep.planner.planner import plan
 from tests.planning.worlds import NOW_S, any_worlds
 
 EXAMPLES = int(os.environ.get("SKEP_EXAMPLES", "200"))

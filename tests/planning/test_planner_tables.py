@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.planning.check import check_plan
-from skep.planning.planner import plan
+from skep.planner.invariants import check_plan
+from skep.planner.planner import plan
 from tests.planning.notation import ledger, numbered, observed
 from tests.planning.row import NOW_S, Row, answer, wanted
 from tests.planning.rows import ROWS

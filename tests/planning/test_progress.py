@@ -5,12 +5,10 @@ from dataclasses import replace
 import pytest
 
 from skep.model.plan import NoteKind
-from skep.model.progress import Progress
-from skep.model.state import ConditionType, Desired, Ledger, Member, Observed, Record
-from skep.planning.conditions import conditions, is_converged
-from skep.planning.news import news
-from skep.planning.planner import plan
-from skep.planning.progress import advanced
+from skep.model.state import ConditionType, Desired, Ledger, Member, Observed, Progress, Record
+from skep.planner.conditions import advanced, conditions, is_converged
+from skep.planner.messages import news
+from skep.planner.planner import plan
 from tests.planning.notation import NUMBERED_LIMITS, OLD, cattle, ledger, numbered, observed, service
 from tests.planning.row import NOW_S
 

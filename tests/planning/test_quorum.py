@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.planning.quorum import majority, may_remove_reachable, may_remove_unreachable
+from skep.planner.quorum import majority, may_remove_reachable, may_remove_unreachable
 
 
 @pytest.mark.parametrize(("members", "needed"), [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)])

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from skep.model.cluster import ClusterKind
+from skep.model.engine import ClusterKind
 from skep.model.spec import Mount, Port, Resources, WorkloadSpec
-from skep.planning.refusals import faults_on
+from skep.planner.docker_limits import faults_on
 
 WEB = WorkloadSpec("web", "web:1", 2)
 SWARM, ENGINE, UNKNOWN = ClusterKind.SWARM, ClusterKind.ENGINE, ClusterKind.UNKNOWN

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from skep.model.spec import FileRef, HealthCheck, Mount, Port, Resources, Restart, Rolling, WorkloadSpec
-from skep.planning.container import placed
-from skep.planning.container import render as render_container
-from skep.planning.service import (
+from skep.planner.container_spec import placed
+from skep.planner.container_spec import render as render_container
+from skep.planner.service_spec import (
     FINGERPRINT_LABEL,
     LABELS_LABEL,
     NO_NAMES,

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from skep.model.spec import HealthCheck, Mount, Port, Restart, Rolling, WorkloadSpec
-from skep.planning.service_pace import pace
+from skep.planner.messages import pace
 
 WEB = WorkloadSpec("web", "web:1", 5)
 CHECK = HealthCheck(("CMD", "true"))

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from skep.model.plan import REMOVALS, ActionKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Desired, Health, Ledger, Life, Member, Observed
-from skep.planning.planner import plan
+from skep.planner.planner import plan
 
 EXAMPLES = int(os.environ.get("SKEP_EXAMPLES", "60"))
 TURNS_MAX = 400

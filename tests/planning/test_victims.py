@@ -13,8 +13,7 @@ from hypothesis import strategies as st
 from skep.model.plan import ActionKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Desired, Failure, Health, Ledger, Life, Member, Observed
-from skep.planning.census import keep_order, take
-from skep.planning.victims import first_to_go
+from skep.planner.members import first_to_go, keep_order, take
 
 EXAMPLES = int(os.environ.get("SKEP_EXAMPLES", "300"))
 SOURCES, SLOTS = ("a", "b", "c"), ("1", "2", "3", "4", "5", "6")

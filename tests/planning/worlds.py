@@ -5,7 +5,6 @@ from dataclasses import replace
 from hypothesis import strategies as st
 
 from skep.model.plan import ActionKind, Reason
-from skep.model.setbacks import Setbacks
 from skep.model.spec import Key, Kind
 from skep.model.state import (
     EVERYTHING,
@@ -20,6 +19,7 @@ from skep.model.state import (
     Member,
     Observed,
     Role,
+    Setbacks,
 )
 
 NOW_S = 1_000.0

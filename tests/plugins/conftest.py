@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.plugins.vagrant import VagrantInstances
-from skep.plugins.vagrant_process import Vagrant
+from skep.plugins.vagrant.instances import VagrantInstances
+from skep.plugins.vagrant.process import Vagrant
 from tests.fakes.vagrant import FakeVagrant
 from tests.plugins.vagrant_machines import HandClock, Restart
 

@@ -19,9 +19,9 @@ from skep.model.errors import InvalidError, NotFoundError, RefusedError, Rejecte
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.cloud import LAG_S, CloudInstances
-from skep.plugins.cloud_account import CALLS_MAX, TRIES_MAX, credentials, open_accounts
-from skep.plugins.cloud_dialects import DIALECTS, merged
+from skep.plugins.cloud.account import CALLS_MAX, TRIES_MAX, credentials, open_accounts
+from skep.plugins.cloud.instances import LAG_S, CloudInstances
+from skep.plugins.cloud.tags import DIALECTS, merged
 from tests.fakes.cloud import DIALECT, EXAMPLE, Cloud, node
 
 PROPERTIES = {"Provider": "dummy", "Size": "2", "Image": "img-1", "Location": "London Loft"}

@@ -19,8 +19,8 @@ from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
 from skep.model.state import Health, Phase, Role
-from skep.plugins.flavor_combo import ComboFlavor
-from skep.plugins.flavor_vanilla import VanillaFlavor
+from skep.plugins.flavors.combo import ComboFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Advance, DrainRequest
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.plugins.flavor_swarm_script import Way, init_script
+from skep.plugins.flavors.swarm_script import Way, init_script
 
 GOLDEN = Path(__file__).parent.parent / "data" / "flavor"
 LABELS = {"swarm-association-id": "0123456789abcdef", "skep.group": "managers", "skep.logical-id": "10.20.0.10"}

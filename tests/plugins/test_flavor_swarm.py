@@ -11,9 +11,9 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, MemberHealth, Membership
 from skep.model.spec import Allocation
 from skep.model.state import Health, Life, Role
-from skep.plugins.flavor_swarm import SwarmFlavor
-from skep.plugins.flavor_swarm_nodes import association_for, health_of, nodes_of, silent_since, strays_of
-from skep.plugins.flavor_swarm_spec import read_swarm
+from skep.plugins.flavors.swarm import SwarmFlavor
+from skep.plugins.flavors.swarm_nodes import association_for, health_of, nodes_of, silent_since, strays_of
+from skep.plugins.flavors.swarm_script import read_swarm
 from tests.fakes.clusters import FakeClusters
 from tests.sim.loop import SimClock
 from tests.sim.world import World

@@ -12,8 +12,8 @@ from skep.model.json import RawJson
 from skep.model.machine import NO_TAGS, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health, Phase
-from skep.plugins.flavor_swarm import SwarmFlavor
-from skep.plugins.flavor_swarm_host import HostCluster, SeenSwarmFile
+from skep.plugins.flavors.swarm import SwarmFlavor
+from skep.plugins.flavors.swarm_host import HostCluster, SeenSwarmFile
 from skep.ports import DrainRequest
 from tests.conditions import until
 from tests.fakes.engine import FakeEngines

@@ -10,10 +10,9 @@ from skep.model.errors import InvalidError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceSpec
 from skep.model.spec import Allocation
-from skep.plugins.flavor_swarm import SwarmFlavor
-from skep.plugins.flavor_swarm_host import HostCluster
-from skep.plugins.flavor_templates import after, template_values
-from skep.plugins.templates import METHODS
+from skep.plugins.flavors.swarm import SwarmFlavor
+from skep.plugins.flavors.swarm_host import HostCluster
+from skep.plugins.templates import METHODS, after, template_values
 from tests.fakes.engine import FakeEngines
 from tests.sim.loop import SimClock
 from tests.sim.world import World

@@ -7,7 +7,7 @@ from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.plugins.flavor_vanilla import VanillaFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
 
 FLAVOR = VanillaFlavor()

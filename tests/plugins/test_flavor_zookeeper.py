@@ -12,7 +12,7 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.plugins.flavor_zookeeper import ZookeeperFlavor
+from skep.plugins.flavors.zookeeper import ZookeeperFlavor
 
 GOLDEN = Path(__file__).parent.parent / "data" / "flavor"
 MEMBERS = ("192.168.1.200", "192.168.1.201", "192.168.1.202")

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from skep.plugins.idle import MOVING_BYTES, moved_bytes, unless_idle
+from skep.plugins.idle_timeout import MOVING_BYTES, moved_bytes, unless_idle
 from tests.sim.loop import run
 
 IDLE_S = 600.0

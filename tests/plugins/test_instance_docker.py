@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from skep.adapters.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.model.errors import ConflictError, InvalidError, RejectedError
 from skep.model.json import RawJson
 from skep.model.state import Life

@@ -7,15 +7,15 @@ from typing import cast
 
 import pytest
 
-from skep.control.validate import Validator
+from skep.controller.admission import Validator
 from skep.model.engine import Network
 from skep.model.errors import InvalidError
 from skep.model.json import RawJson
 from skep.plugins.docker.instances import DockerInstances
-from skep.plugins.flavor_vanilla import VanillaFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Engine, Engines
-from skep.specs.source import SourceFile, parse
+from skep.specs.parse import SourceFile, parse
 from tests.sim.loop import SimClock
 
 GIVEN = {"Name": "skep", "Subnet": "10.20.0.0/24"}

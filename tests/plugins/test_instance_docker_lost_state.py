@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.clock import SystemClock
+from skep.clock import SystemClock
 from skep.model.state import Life
-from skep.plugins.docker import DockerInstances
+from skep.plugins.docker.instances import DockerInstances
 from tests.engines.host import HostEngine
 from tests.engines.machines import Machines, open_machines, spec
 

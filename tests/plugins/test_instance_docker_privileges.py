@@ -10,10 +10,8 @@ import pytest
 from skep.model.engine import Container, EngineInfo
 from skep.model.errors import ConflictError, RejectedError
 from skep.model.json import JsonObject
-from skep.plugins.docker.containers import Containers
-from skep.plugins.docker.folder import Folder
-from skep.plugins.docker.machine import Machine
-from skep.plugins.docker.ways import Ways
+from skep.plugins.docker.containers import Containers, Ways
+from skep.plugins.docker.machine import Folder, Machine
 from tests.plugins.test_instance_docker_values import MACHINE
 
 INFO = EngineInfo("i", "n", "28", "1.45", "Debian", "inactive", "", "", False, "", "", "2", "overlay2")

@@ -11,9 +11,8 @@ from skep.model.engine import Container, Network, Volume
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec
-from skep.plugins.docker.folder import Folder
 from skep.plugins.docker.instances import DockerInstances
-from skep.plugins.docker.machine import Machine
+from skep.plugins.docker.machine import Folder, Machine
 
 MACHINE = Machine("skep-me-0123456789ab", "h", "i", "n", "10.0.0.0/24", "10.0.0.9")
 LABELS = MACHINE.labels("me")

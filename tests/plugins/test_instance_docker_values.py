@@ -15,12 +15,10 @@ from skep.model.errors import BugError, InvalidError, RejectedError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec
 from skep.model.state import Life
-from skep.plugins.docker.body import container_body
-from skep.plugins.docker.folder import Folder
-from skep.plugins.docker.images import outdated, tagged
-from skep.plugins.docker.instances import life_of
-from skep.plugins.docker.machine import Machine, hostname_of, machine_of, name_of
-from skep.plugins.docker.network import (
+from skep.plugins.docker.containers import SCRIPT, container_body
+from skep.plugins.docker.instances import life_of, outdated, tagged
+from skep.plugins.docker.machine import Folder, Machine, hostname_of, machine_of, name_of, wanted
+from skep.plugins.docker.networks import (
     Route,
     as_address,
     check_address,
@@ -30,8 +28,6 @@ from skep.plugins.docker.network import (
     overlap,
     read_routes,
 )
-from skep.plugins.docker.properties import wanted
-from skep.plugins.docker.script import SCRIPT
 from tests.plugins.full_disk import file_size_max
 
 GOLDEN = Path(__file__).parent.parent / "data" / "docker"

@@ -6,9 +6,9 @@ import tempfile
 from pathlib import Path
 from unittest.mock import Mock
 
-from skep.adapters.clock import SystemClock
-from skep.plugins.docker.folder import Folder
-from skep.plugins.docker.ways import Ways
+from skep.clock import SystemClock
+from skep.plugins.docker.containers import Ways
+from skep.plugins.docker.machine import Folder
 
 MACHINE = "skep-me-0123456789ab"
 

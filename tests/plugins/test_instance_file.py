@@ -15,8 +15,7 @@ from structlog.testing import capture_logs
 from skep.model.errors import InvalidError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceSpec
-from skep.plugins.file import FileInstances
-from skep.plugins.file_layout import decoded, encoded
+from skep.plugins.file import FileInstances, decoded, encoded
 from tests.conditions import until
 from tests.plugins.full_disk import file_size_max
 

@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 from structlog.testing import capture_logs
 
-from skep.adapters.clock import SystemClock
+from skep.clock import SystemClock
 from skep.model.errors import InvalidError, RefusedError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.state import Life
-from skep.plugins.terraform import TerraformInstances
+from skep.plugins.terraform.instances import TerraformInstances
 from tests.conditions import until
 from tests.plugins.terraform_programs import INIT, PROGRAMS, SECRET, Bench, bench, only, provisioner, spec
 

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
-from skep.plugins.terraform import TerraformInstances
-from skep.plugins.terraform_program import Timeouts, environment, find_program, outcome
+from skep.plugins.terraform.instances import TerraformInstances
+from skep.plugins.terraform.program import Timeouts, environment, find_program, outcome
 from tests.conditions import until
 from tests.plugins.terraform_programs import PROGRAMS, Bench, bench, only, provisioner, spec
 

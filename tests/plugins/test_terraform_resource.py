@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
-from skep.plugins.cloud_tags import packed, readable, unpacked
-from skep.plugins.terraform_resource import KINDS, Wanted, decoded, encoded, init_in, of_state
+from skep.plugins.cloud.tags import packed, readable, unpacked
+from skep.plugins.terraform.resource import KINDS, Wanted, decoded, encoded, init_in, of_state
 
 TAGS = {"infrakit.group": "g", "infrakit.config_sha": "eZj4wR53SReGpDxC9v02eHh-C8I="}
 SPEC = InstanceSpec(tags=TAGS, init="echo ${HOME}", logical_id="pet")

@@ -10,10 +10,9 @@ from structlog.testing import capture_logs
 
 from skep.model.errors import InvalidError, RejectedError
 from skep.model.state import Life
-from skep.plugins.vagrant import VagrantInstances
-from skep.plugins.vagrant_file import Template, removal_vagrantfile
-from skep.plugins.vagrant_layout import LEFTOVER_S, Folders
-from skep.plugins.vagrant_process import NOTES, Vagrant
+from skep.plugins.vagrant.instances import VagrantInstances
+from skep.plugins.vagrant.layout import LEFTOVER_S, Folders, Template, removal_vagrantfile
+from skep.plugins.vagrant.process import NOTES, Vagrant
 from tests.conditions import until
 from tests.fakes.vagrant import FakeVagrant
 from tests.plugins.vagrant_machines import HandClock, Restart, coming_up, lives, names, spec

@@ -8,9 +8,9 @@ from structlog.testing import capture_logs
 
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.state import Life
-from skep.plugins.vagrant import PAUSES_S, VagrantInstances
-from skep.plugins.vagrant_layout import FAILED_MAX
-from skep.plugins.vagrant_process import TAIL_BYTES, Vagrant
+from skep.plugins.vagrant.instances import PAUSES_S, VagrantInstances
+from skep.plugins.vagrant.layout import FAILED_MAX
+from skep.plugins.vagrant.process import TAIL_BYTES, Vagrant
 from tests.conditions import until
 from tests.fakes.vagrant import FakeVagrant
 from tests.plugins.full_disk import file_size_max

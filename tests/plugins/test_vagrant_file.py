@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from skep.model.errors import InvalidError
 from skep.model.json import NULL, RawJson
-from skep.plugins.vagrant_file import Template, read_machine, ruby, vagrantfile
+from skep.plugins.vagrant.layout import Template, read_machine, ruby, vagrantfile
 
 DEFAULT = """
 Vagrant.configure("2") do |config|

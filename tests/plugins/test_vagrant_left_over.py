@@ -12,9 +12,8 @@ import pytest
 
 from skep.model.errors import UnavailableError
 from skep.model.state import Life
-from skep.plugins.vagrant import VagrantInstances
-from skep.plugins.vagrant_process import Vagrant
-from skep.plugins.vagrant_record import STARTED, at_work
+from skep.plugins.vagrant.instances import VagrantInstances
+from skep.plugins.vagrant.process import STARTED, Vagrant, at_work
 from tests.conditions import until
 from tests.e2e.waiting import eventually
 from tests.fakes.vagrant import FakeVagrant

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.plugins.vagrant_process import TAIL_LINES, without_secrets
+from skep.plugins.vagrant.process import TAIL_LINES, without_secrets
 
 TOKEN = "SWMTKN-1-1fcrqnkwz4kaejypxoxb99z5a3it4tmn9x5urym05rocjyflj1-1le8md217z6hl0qnrxi84ry1a"
 SCRIPT = f"""#!/bin/sh

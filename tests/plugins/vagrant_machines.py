@@ -8,7 +8,7 @@ from pathlib import Path
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec
 from skep.model.state import Life
-from skep.plugins.vagrant import VagrantInstances
+from skep.plugins.vagrant.instances import VagrantInstances
 from tests.conditions import until
 from tests.fakes.vagrant import FakeVagrant
 

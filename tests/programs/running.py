@@ -16,7 +16,7 @@ START_S = 30.0
 
 
 class Bench:
-    """`home` is the programs' home. Programs are named by their module in skep.programs."""
+    """`home` is the programs' home. Programs are named by their module in skep.infrakit.programs."""
 
     def __init__(self, home: Path) -> None:
         self.home, self.plugins = home, home / "p"
@@ -30,7 +30,7 @@ class Bench:
     def begin(self, module: str, name: str, *flags: str) -> None:
         with (self.home / f"{name}.log").open("ab") as log:
             self._running[name] = subprocess.Popen(
-                [sys.executable, "-m", f"skep.programs.{module}", "--name", name, *flags],
+                [sys.executable, "-m", f"skep.infrakit.programs.{module}", "--name", name, *flags],
                 env=self._environ(),
                 stdout=log,
                 stderr=log,
@@ -45,7 +45,7 @@ class Bench:
 
     def run(self, module: str, *flags: str) -> subprocess.CompletedProcess[str]:
         """A program that is expected to end by itself."""
-        command = [sys.executable, "-m", f"skep.programs.{module}", *flags]
+        command = [sys.executable, "-m", f"skep.infrakit.programs.{module}", *flags]
         return subprocess.run(
             command, env=self._environ(), capture_output=True, text=True, timeout=START_S, check=False
         )

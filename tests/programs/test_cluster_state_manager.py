@@ -18,15 +18,14 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from skep.model.cluster import TlsFiles
+from skep.model.engine import TlsFiles
 from skep.model.errors import InvalidError
-from skep.programs.cluster_state_manager import Flags, main, settings_of
-from skep.server.reference_log import reference_words
+from skep.state_manager import Flags, main, reference_words, settings_of
 from tests.adapters.certified import server, with_ca
 from tests.e2e.waiting import eventually
 from tests.engines.certificates import Authority
 
-PROGRAM = (sys.executable, "-m", "skep.programs.cluster_state_manager")
+PROGRAM = (sys.executable, "-m", "skep.state_manager")
 WITHIN_S = 60
 NOWHERE = "tcp://127.0.0.1:1"
 LINES = ("updating", "creating", "created", "removing", "removed", "Starting")

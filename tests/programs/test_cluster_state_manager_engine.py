@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.docker import DockerEngine
-from skep.adapters.node_image import EXAMPLE_IMAGE, build_example_image
-from skep.model.cluster import TlsFiles
+from skep.docker.engine import DockerEngine
+from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.model.engine import TlsFiles
 from tests.e2e.waiting import eventually
 from tests.engines.certificates import Authority
 from tests.engines.host import HostEngine, host_engine

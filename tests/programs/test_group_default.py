@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.plugin_folder import PluginFolder
+from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import RejectedError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup

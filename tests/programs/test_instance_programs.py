@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from skep.adapters.plugin_folder import PluginFolder
+from skep.infrakit.ports import GroupPlugin
+from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import InvalidError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec
-from skep.ports import GroupPlugin
 from tests.conditions import until
 from tests.engines.host import HostEngine
 from tests.plugins.terraform_programs import PROGRAMS

@@ -9,10 +9,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from skep.adapters.plugin_folder import PluginFolder
-from skep.adapters.rpc_plugins import RemoteGroup
+from skep.infrakit.programs.manager import main
+from skep.infrakit.remote_plugins import PluginFolder, RemoteGroup
 from skep.model.errors import RejectedError
-from skep.programs.manager import main
 from tests.conditions import until
 from tests.fakes.groups import group
 from tests.programs.running import Bench, bench

@@ -14,12 +14,11 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngine
-from skep.adapters.group_store_swarm import LABEL_BYTES_MAX, SwarmGroupStore
-from skep.adapters.leader_swarm import SwarmLeadership
-from skep.adapters.plugin_folder import PluginFolder
-from skep.control.infrakit_manager import Manager
+from skep.clock import SystemClock
+from skep.docker.engine import DockerEngine
+from skep.infrakit.manager import Manager
+from skep.infrakit.manager_state import LABEL_BYTES_MAX, SwarmGroupStore, SwarmLeadership
+from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import RefusedError, SkepError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup

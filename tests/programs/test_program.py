@@ -22,7 +22,7 @@ import skep
 from tests.server.plugin_running import DEADLINE_S, Answer, answer_of, request_of
 
 ROOT = Path(__file__).parent.parent.parent
-PROGRAM = (sys.executable, "-m", "skep.programs.instance_file")
+PROGRAM = (sys.executable, "-m", "skep.infrakit.programs.instance_file")
 SCRIPTS = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["scripts"]
 TOKEN = "SWMTKN-1-secret"
 NOBODY = 54321
@@ -118,15 +118,15 @@ def test_the_folder_of_plugins_may_be_another(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "instead"),
     [
-        ("skep.programs.instance_file", "INFRAKIT_PLUGINS_DIR"),
-        ("skep.programs.flavor_combo", "INFRAKIT_PLUGINS_DIR"),
-        ("skep.programs.group_default", "--state-dir"),
-        ("skep.programs.instance_docker", "--state-dir"),
-        ("skep.programs.flavor_swarm", "--state-dir"),
-        ("skep.programs.manager os", "--leader-file"),
-        ("skep.programs.manager os --leader-file /nowhere/leader", "--store-dir"),
-        ("skep.programs.manager swarm", "INFRAKIT_PLUGINS_DIR"),
-        ("skep.cli.infrakit.main group ls", "INFRAKIT_PLUGINS_DIR"),
+        ("skep.infrakit.programs.instance_file", "INFRAKIT_PLUGINS_DIR"),
+        ("skep.infrakit.programs.flavor_combo", "INFRAKIT_PLUGINS_DIR"),
+        ("skep.infrakit.programs.group_default", "--state-dir"),
+        ("skep.infrakit.programs.instance_docker", "--state-dir"),
+        ("skep.infrakit.programs.flavor_swarm", "--state-dir"),
+        ("skep.infrakit.programs.manager os", "--leader-file"),
+        ("skep.infrakit.programs.manager os --leader-file /nowhere/leader", "--store-dir"),
+        ("skep.infrakit.programs.manager swarm", "INFRAKIT_PLUGINS_DIR"),
+        ("skep.infrakit.cli.main group ls", "INFRAKIT_PLUGINS_DIR"),
         ("skep.cli.main serve", "--state-dir"),
     ],
 )
@@ -157,7 +157,7 @@ def test_a_user_without_a_home_may_name_another_folder(line: str) -> None:
         holder.listen()
         program, *flags = line.split()
         ended = _without_a_home(
-            f"skep.programs.{program} --name held {' '.join(flags)}", place, {"INFRAKIT_PLUGINS_DIR": place}
+            f"skep.infrakit.programs.{program} --name held {' '.join(flags)}", place, {"INFRAKIT_PLUGINS_DIR": place}
         )
     assert ended.returncode == 1
     assert f"listens on {place}/held already" in ended.stderr
@@ -214,7 +214,7 @@ def test_a_folder_that_can_not_be_made_is_told(tmp_path: Path) -> None:
 
 ENDING = """
 from skep.model.errors import RefusedError, UnavailableError
-from skep.programs.program import run
+from skep.infrakit.programs.program import run
 
 async def serve(stack, stop):
     raise {error}

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from skep.model.cluster import TlsFiles
+from skep.model.engine import TlsFiles
 from tests.programs.test_cluster_state_manager import NOWHERE, WITHIN_S, Manager, managing
 from tests.server.tls_certificates import CLIENT, DAY, EXPIRED, SERVER, Pair, Subject, TestAuthority
 

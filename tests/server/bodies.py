@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from skep.server.bodies import answer
+from skep.api.schemas import answer
 
 
 def as_json(view: Any) -> dict[str, Any]:

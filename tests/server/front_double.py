@@ -6,12 +6,13 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from skep.api.interface import ImageName, Info
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
-from skep.model.request import ApplyOptions
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event
-from skep.model.view import (
+from skep.model.views import (
     ActionView,
+    ApplyOptions,
     ChangeView,
     ClusterView,
     EffectView,
@@ -23,8 +24,7 @@ from skep.model.view import (
     RecoveryView,
     RevisionView,
 )
-from skep.server.front import ImageName, Info
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
 
 GROUP = KeyView(
     key="group/workers",

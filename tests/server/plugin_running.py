@@ -14,8 +14,8 @@ from typing import Any
 
 from starlette.types import ASGIApp
 
-from skep.server.patient import Patience
-from skep.server.plugin_socket import PATIENCE, serve_plugin
+from skep.api.server import Patience
+from skep.infrakit.rpc_server import PATIENCE, serve_plugin
 
 DEADLINE_S = 30
 NAME = "instance-double"

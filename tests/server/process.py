@@ -13,13 +13,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from skep.model.request import ApplyOptions
-from skep.model.view import ChangeView
-from skep.server.api import create_api
-from skep.server.serving import ApiServer
-from skep.server.tls import TlsServer
-from skep.server.tls_files import Certificates, ServerFiles
-from skep.specs.source import SourceFile, parse
+from skep.api.app import create_api
+from skep.api.server import ApiServer
+from skep.api.tls import Certificates, ServerFiles, TlsServer
+from skep.model.views import ApplyOptions, ChangeView
+from skep.specs.parse import SourceFile, parse
 from tests.server.front_double import WORKLOAD, FrontDouble
 from tests.server.running import DEADLINE_S
 from tests.server.tls_certificates import CLIENT, SERVER, Subject, TestAuthority

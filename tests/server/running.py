@@ -12,11 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from skep.server.api import create_api
-from skep.server.front import Front
-from skep.server.loopback import LoopbackServer
-from skep.server.patient import Patience
-from skep.server.serving import ApiServer
+from skep.api.access import LoopbackServer
+from skep.api.app import create_api
+from skep.api.interface import Front
+from skep.api.server import ApiServer, Patience
 
 DEADLINE_S = 30
 

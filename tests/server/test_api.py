@@ -16,7 +16,7 @@ from skep.model.errors import (
 )
 from skep.model.spec import Kind
 from skep.model.state import Event
-from skep.model.view import ClusterView, EngineView
+from skep.model.views import ClusterView, EngineView
 from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.server.running import Running, running
 

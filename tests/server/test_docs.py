@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.server.api import create_api
-from skep.server.metrics import Reading, exposition
+from skep.api.app import create_api
+from skep.api.metrics import MetricsSample, exposition
 from tests.server.front_double import FrontDouble
 from tests.server.running import Running, running
 from tests.server.whole import WholeFront
@@ -47,6 +47,8 @@ def test_every_route_is_on_the_page() -> None:
 
 def test_every_metric_is_on_the_page() -> None:
     front = FrontDouble()
-    names = re.findall(r"^# TYPE (skep_\S+)", exposition(Reading(front.info(), ready=True)).decode(), re.MULTILINE)
+    names = re.findall(
+        r"^# TYPE (skep_\S+)", exposition(MetricsSample(front.info(), ready=True)).decode(), re.MULTILINE
+    )
     assert len(names) >= 10
     assert [name for name in names if f"`{name}`" not in PAGE] == []

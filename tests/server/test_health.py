@@ -7,7 +7,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from skep.model.errors import UnavailableError
 from skep.model.state import Event
-from skep.model.view import ClusterView, EngineView
+from skep.model.views import ClusterView, EngineView
 from tests.server.front_double import FrontDouble
 from tests.server.running import Running
 

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from skep.server.listen import listen_tcp
+from skep.api.server import listen_tcp
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", ""])

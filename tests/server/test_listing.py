@@ -5,11 +5,11 @@ from dataclasses import replace
 
 from pydantic import TypeAdapter
 
+from skep.api.listing import Listing, Texts, reference_body, reference_text
+from skep.api.schemas import answers
 from skep.model.spec import Kind
 from skep.model.state import Condition, ConditionType
-from skep.model.view import KeyView, Listed
-from skep.server.bodies import answers
-from skep.server.listing import Listing, Texts, reference_body, reference_text
+from skep.model.views import KeyView, Listed
 from tests.server.front_double import GROUP, WORKLOAD
 
 AWKWARD = replace(

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from skep.api.access import LoopbackServer, PageGuard
+from skep.api.app import create_api
 from skep.model.errors import UnavailableError
-from skep.server.api import create_api
-from skep.server.loopback import LoopbackServer, PageGuard
 from skep.specs.endpoints import loopback_address
 from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.server.running import Running, running

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from schemathesis.checks import CHECKS, load_all_checks
 
-from skep.server.api import WAIT_S_MAX, create_api
+from skep.api.app import WAIT_S_MAX, create_api
 from skep.specs.workload import WorkloadDocument
 from tests.server.front_double import FrontDouble
 from tests.server.running import Running, running

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 import structlog
 
-from skep.server.pages import foreign_page
+from skep.api.access import foreign_page
 from tests.server.front_double import FrontDouble
 from tests.server.tls_certificates import Subject
 from tests.server.tls_running import tls_running

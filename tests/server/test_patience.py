@@ -10,9 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.api.server import SEND_BYTES, Patience
 from skep.model.state import Event
-from skep.server.patient import Patience
-from skep.server.serving import SEND_BYTES
 from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.server.running import Answer, Running, running
 

@@ -6,8 +6,7 @@ from typing import Any
 
 import pytest
 
-from skep.server.api import create_api
-from skep.server.query import OPEN
+from skep.api.app import OPEN, create_api
 from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.server.running import Running, running
 

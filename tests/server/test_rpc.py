@@ -11,10 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from skep.api.server import Patience
+from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.model.errors import BugError, Fault, InvalidError, RefusedError, RejectedError, UnavailableError
-from skep.server.patient import Patience
-from skep.server.rpc import rpc_app
-from skep.server.rpc_services import instance_methods
 from tests.server.plugin_doubles import InstancesDouble
 from tests.server.plugin_running import PluginServer, answer_of, plugin_running, request_of
 

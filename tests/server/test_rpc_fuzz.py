@@ -13,10 +13,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from skep.plugins.flavor_vanilla import VanillaFlavor
-from skep.server.patient import Patience
-from skep.server.rpc import rpc_app
-from skep.server.rpc_services import flavor_methods, group_methods, instance_methods
+from skep.api.server import Patience
+from skep.infrakit.rpc_server import flavor_methods, group_methods, instance_methods, rpc_app
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from tests.server.plugin_doubles import GroupsDouble, InstancesDouble
 from tests.server.plugin_running import Answer, PluginServer, answer_of, plugin_running, request_of
 from tests.wire.test_envelope import IDS, JSON_VALUES

@@ -7,16 +7,15 @@ from typing import Any
 
 import pytest
 
+from skep.api.server import user
+from skep.infrakit import calls
+from skep.infrakit.codec import decode_answer
+from skep.infrakit.rpc_server import flavor_methods, group_methods, instance_methods, rpc_app
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.ports import DrainRequest
-from skep.server.rpc import rpc_app
-from skep.server.rpc_services import flavor_methods, group_methods, instance_methods
-from skep.server.serving import user
-from skep.wire import calls
-from skep.wire.envelope import decode_answer
 from tests.server.plugin_doubles import FlavorDouble, GroupsDouble, InstancesDouble
 from tests.server.plugin_running import PluginServer, plugin_running
 from tests.wire.transcripts import EXCHANGES, Exchange

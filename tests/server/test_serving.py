@@ -17,10 +17,9 @@ from pathlib import Path
 
 import pytest
 
+from skep.api.app import create_api
+from skep.api.server import ApiServer, listen_unix, removed_at_exit, user
 from skep.model.errors import RefusedError, UnavailableError
-from skep.server.api import create_api
-from skep.server.listen import listen_unix
-from skep.server.serving import ApiServer, removed_at_exit, user
 from tests.server.front_double import WORKLOAD, FrontDouble
 from tests.server.running import Running, running
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.api.events import HEARTBEAT_S
 from skep.model.state import Event
-from skep.server.stream import HEARTBEAT_S
 from tests.server.front_double import FrontDouble
 from tests.server.running import Running, UnixConnection, running
 

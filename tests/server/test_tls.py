@@ -16,12 +16,9 @@ from pathlib import Path
 import pytest
 import structlog
 
+from skep.api.access import Role, TlsPeer, tls_peer
+from skep.api.tls import HANDSHAKES_MAX, HOSTS_MAX, Certificates, Refusals, ServerFiles, handshake_fault, server_context
 from skep.model.errors import RefusedError
-from skep.server.tls import HANDSHAKES_MAX
-from skep.server.tls_files import Certificates, ServerFiles, server_context
-from skep.server.tls_handshake import handshake_fault
-from skep.server.tls_peer import Role, TlsPeer, tls_peer
-from skep.server.tls_refusals import HOSTS_MAX, Refusals
 from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.server.running import DEADLINE_S
 from tests.server.tls_certificates import CLIENT, DAY, EXPIRED, SERVER, Pair, Subject, TestAuthority

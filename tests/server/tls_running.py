@@ -11,10 +11,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from skep.server.api import create_api
-from skep.server.front import Front
-from skep.server.tls import TlsServer
-from skep.server.tls_files import Certificates, ServerFiles
+from skep.api.app import create_api
+from skep.api.interface import Front
+from skep.api.tls import Certificates, ServerFiles, TlsServer
 from tests.server.running import DEADLINE_S, Answer
 from tests.server.tls_certificates import CLIENT, SERVER, Pair, Subject, TestAuthority
 

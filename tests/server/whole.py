@@ -4,10 +4,10 @@ import asyncio
 from random import Random
 from typing import Any
 
-from skep.control.core import Core
-from skep.model.cluster import StaticCluster
-from skep.server.front import ImageName, Info
-from skep.specs.source import SourceFile
+from skep.api.interface import ImageName, Info
+from skep.controller.control_plane import Core
+from skep.model.engine import StaticCluster
+from skep.specs.parse import SourceFile
 from tests.sim.controller import Life, Simulation, managers, texts, workload
 from tests.sim.loop import SimClock
 from tests.sim.world import World

@@ -5,11 +5,10 @@ from dataclasses import replace
 from functools import partial
 from random import Random
 
-from skep.control.documents import decode
-from skep.model.cluster import StaticCluster
-from skep.model.engine import Container
+from skep.model.engine import Container, StaticCluster
 from skep.model.errors import RejectedError, SkepError, UnavailableError
 from skep.model.state import Record
+from skep.store.documents import decode
 from tests.fakes.host import FakeContainer
 from tests.fakes.kernel import Faults
 from tests.sim.arrival import in_short

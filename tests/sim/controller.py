@@ -8,21 +8,21 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook
-from skep.control.core import Core, Options
-from skep.control.core import World as Ports
-from skep.control.endpoints import EngineBook
-from skep.control.hub import Hub
-from skep.model.cluster import StaticCluster
+from skep.controller.clusters import ClusterBook
+from skep.controller.control_plane import Core, Options
+from skep.controller.control_plane import World as Ports
+from skep.controller.engines import EngineBook
+from skep.controller.event_watch import Hub
+from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
-from skep.model.view import KeyView
-from skep.plugins.flavor_combo import ComboFlavor
-from skep.plugins.flavor_swarm import SwarmFlavor
-from skep.plugins.flavor_vanilla import VanillaFlavor
+from skep.model.views import KeyView
+from skep.plugins.flavors.combo import ComboFlavor
+from skep.plugins.flavors.swarm import SwarmFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
 from skep.ports import FlavorPlugin, InstancePlugin
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
+from skep.store.memory import MemoryStore
 from tests.fakes.kernel import Faults
 from tests.sim.faults import Gate, GatedClock, GatedEngines, GatedStore, gated_instances
 from tests.sim.loop import SimClock

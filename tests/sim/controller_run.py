@@ -6,10 +6,10 @@
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
-from skep.control.documents import decode
 from skep.model.plan import REMOVALS, NoteKind
 from skep.model.state import Record
-from skep.model.view import KeyView
+from skep.model.views import KeyView
+from skep.store.documents import decode
 from tests.fakes.instances import Machine
 from tests.fakes.kernel import Faults
 from tests.sim.arrival import in_short, wrong_in

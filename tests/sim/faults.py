@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, TypeVar, cast
 from weakref import WeakKeyDictionary
 
-from skep.adapters.store_memory import MemoryStore
 from skep.ports import Versioned
+from skep.store.memory import MemoryStore
 from tests.fakes.engine import FakeEngine, FakeEngines
 from tests.fakes.instances import SimInstances
 from tests.sim.container_hosts import AloneEngine

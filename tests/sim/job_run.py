@@ -4,12 +4,12 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 
-from skep.control.core import Core
+from skep.controller.control_plane import Core
 from skep.model.engine import Container
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from tests.sim.arrival import in_short
 from tests.sim.container_hosts import AloneHost, Behaviour
 from tests.sim.container_run import ContainerScenario, count_of

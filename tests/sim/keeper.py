@@ -7,11 +7,11 @@ from typing import Any, TypeVar
 
 import structlog
 
-from skep.control.core import Core
-from skep.control.documents import RECORD_BYTES_MAX
+from skep.controller.control_plane import Core
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
-from skep.planning.census import LASTING_MAX_S
-from skep.specs.source import SourceFile
+from skep.planner.members import LASTING_MAX_S
+from skep.specs.parse import SourceFile
+from skep.store.documents import RECORD_BYTES_MAX
 from tests.sim.controller import Life, Simulation, texts
 from tests.sim.harm import is_coincidence
 from tests.sim.loop import run

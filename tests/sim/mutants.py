@@ -1,6 +1,6 @@
 """The planner, broken on purpose: each mutant replaces one snippet of its source. A survivor names a missing promise.
 
-A mutant is a whole second copy of skep.planning under a name of its own, so that nothing is patched in the real one.
+A mutant is a whole second copy of skep.planner under a name of its own, so that nothing is patched in the real one.
 """
 
 import importlib.util
@@ -10,28 +10,10 @@ import types
 from dataclasses import dataclass
 from pathlib import Path
 
-import skep.planning
+import skep.planner
 from tests.sim.planner_world import Planner
 
-ORDER = (
-    "backoff",
-    "quorum",
-    "census",
-    "settled",
-    "pace",
-    "setbacks",
-    "placement",
-    "ends",
-    "restarts",
-    "managers",
-    "draft",
-    "victims",
-    "slots",
-    "rollout",
-    "remedy",
-    "recheck",
-    "planner",
-)
+ORDER = ("members", "quorum", "placement", "restarts", "draft", "replicas", "rollout", "health", "planner")
 """Each imports only what stands before it."""
 
 _numbers = itertools.count()
@@ -60,7 +42,7 @@ class LostSnippetError(AssertionError):
 
 def planner_of(mutant: Mutant) -> Planner:
     """The `plan` function of a copy of the planner in which the snippet is replaced."""
-    package = f"mutant_planning_{next(_numbers)}"
+    package = f"mutant_planner_{next(_numbers)}"
     root = types.ModuleType(package)
     root.__path__ = []
     sys.modules[package] = root
@@ -78,12 +60,12 @@ def _load(package: str, name: str, mutant: Mutant) -> types.ModuleType:
         source = source.replace(mutant.old, mutant.new)
     module = types.ModuleType(f"{package}.{name}")
     sys.modules[module.__name__] = module
-    exec(compile(source.replace("skep.planning", package), f"{package}/{name}.py", "exec"), module.__dict__)
+    exec(compile(source.replace("skep.planner", package), f"{package}/{name}.py", "exec"), module.__dict__)
     return module
 
 
 def _source(name: str) -> str:
-    spec = importlib.util.find_spec(f"{skep.planning.__name__}.{name}")
+    spec = importlib.util.find_spec(f"{skep.planner.__name__}.{name}")
     if spec is None or spec.origin is None:
         raise LostSnippetError(f"there is no module {name}")
     return Path(spec.origin).read_text(encoding="utf-8")
@@ -91,7 +73,7 @@ def _source(name: str) -> str:
 
 def forget() -> None:
     """Remove all mutants from the modules that are loaded."""
-    for name in [n for n in sys.modules if n.startswith("mutant_planning_")]:
+    for name in [n for n in sys.modules if n.startswith("mutant_planner_")]:
         del sys.modules[name]
 
 
@@ -105,7 +87,7 @@ OF_GROUPS = (
     ),
     Mutant(
         "unknown is taken for absent",
-        "census",
+        "members",
         "staying=tuple(m for m in others if m.life not in ENDED)",
         "staying=tuple(m for m in others if m.life not in (*ENDED, Life.UNKNOWN))",
     ),
@@ -129,26 +111,26 @@ OF_GROUPS = (
     Mutant("creations in flight are forgotten per slot", "planner", "| {e.slot for e in census.creating}", "| set()"),
     Mutant(
         "members are taken in the order in which they were listed",
-        "census",
+        "members",
         "sorted(observed.members, key=lambda m: m.id)",
         "list(observed.members)",
     ),
     # victims
     Mutant(
         "the healthy go first",
-        "census",
+        "members",
         "        member.health is Health.HEALTHY,\n",
         "        member.health is not Health.HEALTHY,\n",
     ),
     Mutant(
         "outdated ones go first whatever their health",
-        "census",
+        "members",
         "    return (\n        LIVES_BY_WORTH[member.life],\n",
         "    return (\n        is_current(desired, member),\n        LIVES_BY_WORTH[member.life],\n",
     ),
-    Mutant("the oldest of equals go first", "census", "        -member.created_s,\n", "        member.created_s,\n"),
-    Mutant("the leader goes first", "census", "        member.leader,\n", "        not member.leader,\n"),
-    Mutant("of duplicates the sick one is kept", "census", "-2 * member.healthy", "2 * member.healthy"),
+    Mutant("the oldest of equals go first", "members", "        -member.created_s,\n", "        member.created_s,\n"),
+    Mutant("the leader goes first", "members", "        member.leader,\n", "        not member.leader,\n"),
+    Mutant("of duplicates the sick one is kept", "members", "-2 * member.healthy", "2 * member.healthy"),
     Mutant(
         "surplus of unknown health is removed",
         "planner",
@@ -183,7 +165,7 @@ OF_GROUPS = (
     Mutant("a roll removes all at once", "rollout", "limit=drains(desired)", "limit=100"),
     Mutant(
         "only the fingerprint is compared",
-        "census",
+        "members",
         "return bool(member.replace_sha) and member.replace_sha == desired.replace_sha",
         "return False",
     ),
@@ -205,24 +187,24 @@ OF_GROUPS = (
     # starts and remedies
     Mutant("nothing is started", "planner", "    remedy.start_stopped,\n", ""),
     Mutant(
-        "a hopeless start is tried for ever", "remedy", "failure.count >= census.desired.limits.start_attempts", "False"
+        "a hopeless start is tried for ever", "health", "failure.count >= census.desired.limits.start_attempts", "False"
     ),
     Mutant(
         "managers are given up like workers",
-        "remedy",
+        "health",
         "return not _votes(census.desired) and failure",
         "return failure",
     ),
-    Mutant("surplus is started first", "remedy", "return member.id in draft.unwanted and", "return False and"),
+    Mutant("surplus is started first", "health", "return member.id in draft.unwanted and", "return False and"),
     Mutant("the sick are never replaced", "planner", "    remedy.replace_sick,\n", ""),
-    Mutant("the sick are replaced at once", "remedy", "member.sick_s >= _patience_s(desired, member)", "True"),
+    Mutant("the sick are replaced at once", "health", "member.sick_s >= _patience_s(desired, member)", "True"),
     Mutant(
         "all sick are replaced together",
-        "remedy",
+        "health",
         "draft.remove(member, Reason.UNHEALTHY, limit=1)",
         "draft.remove(member, Reason.UNHEALTHY, limit=99)",
     ),
-    Mutant("there is no brake", "remedy", "return max(1, desired.size // 3)", "return 99"),
+    Mutant("there is no brake", "health", "return max(1, desired.size // 3)", "return 99"),
     # back-off, holds, what is under way
     Mutant("back-off is ignored", "draft", "failure is None or failure.retry_s <= self.now_s", "True"),
     Mutant(
@@ -245,11 +227,11 @@ OF_GROUPS = (
     ),
     Mutant("machines of two groups leave a Swarm at once", "draft", "if desired.hold_drain:", "if False:"),
     Mutant("several machines leave a Swarm at once", "draft", "< desired.drains_max", "< 99"),
-    Mutant("what is under way on a member is ignored", "census", "return frozenset(acted_on | ", "return frozenset("),
-    Mutant("what is being created is acted on", "census", "if m.request in requests})", "if False})"),
+    Mutant("what is under way on a member is ignored", "members", "return frozenset(acted_on | ", "return frozenset("),
+    Mutant("what is being created is acted on", "members", "if m.request in requests})", "if False})"),
     Mutant(
         "removals under way are forgotten",
-        "census",
+        "members",
         "leaving_ids = {e.member for e in ledger.entries if e.kind in REMOVALS}",
         "leaving_ids: set[str] = set()",
     ),
@@ -269,15 +251,15 @@ OF_GROUPS = (
     ),
     # managers
     Mutant(
-        "two changes to the managers at once", "managers", 'return "another manager change is under way"  # N2', "pass"
+        "two changes to the managers at once", "quorum", 'return "another manager change is under way"  # N2', "pass"
     ),
     Mutant(
         "a manager joins while another does not answer",
-        "managers",
+        "quorum",
         "missing = [m.id for m in (*census.staying, *census.leaving) if not m.healthy]",
         "missing: list[str] = []",
     ),
-    Mutant("N6 reversed: a successor joins beside the dead", "managers", "if census.gone:", "if False:"),
+    Mutant("N6 reversed: a successor joins beside the dead", "quorum", "if census.gone:", "if False:"),
     Mutant("no spare is kept", "quorum", "spare = 0 if target == 1 or overridden else 1", "spare = 0"),
     Mutant(
         "a voluntary change while one does not answer", "quorum", "if rest < 1 or reachable < members:", "if rest < 1:"
@@ -290,5 +272,5 @@ OF_GROUPS = (
     ),
     Mutant("the own machine goes", "draft", "if is_kept(self.census.desired, member) and", "if False and"),
     Mutant("half is a majority", "quorum", "return members // 2 + 1", "return members // 2"),
-    Mutant("managers are treated as workers", "managers", "desired.role is not Role.MANAGER or", "True or"),
+    Mutant("managers are treated as workers", "quorum", "desired.role is not Role.MANAGER or", "True or"),
 )

@@ -11,19 +11,24 @@ OF_CONTAINERS = (
     # pace
     _numbered(
         "no batch is ever too large",
-        "pace",
+        "placement",
         "return 0 if len(counted) > made else max(0, min(room, _doubling(streak)))",
         "return max(0, room)",
     ),
-    _numbered("batches overlap", "pace", "return 0 if len(counted) > made else", "return"),
-    _numbered("a batch waits for starts", "pace", "made = sum(e.phase is Phase.CREATED for e in counted)", "made = 0"),
-    _numbered("batches never grow", "pace", "return 1 << ((streak + 1).bit_length() - 1)", "return 1"),
+    _numbered("batches overlap", "placement", "return 0 if len(counted) > made else", "return"),
     _numbered(
-        "a refusal is followed by a batch", "pace", "return max(0, min(room, 1 - len(counted)))", "return max(0, room)"
+        "a batch waits for starts", "placement", "made = sum(e.phase is Phase.CREATED for e in counted)", "made = 0"
+    ),
+    _numbered("batches never grow", "placement", "return 1 << ((streak + 1).bit_length() - 1)", "return 1"),
+    _numbered(
+        "a refusal is followed by a batch",
+        "placement",
+        "return max(0, min(room, 1 - len(counted)))",
+        "return max(0, room)",
     ),
     _numbered(
         "a silent source holds up all others",
-        "pace",
+        "placement",
         "[e for e in under_way if not _is_asked_alone(census, e)]",
         "under_way",
     ),
@@ -59,11 +64,11 @@ OF_CONTAINERS = (
     ),
     _numbered(
         "one on which members failed is never asked again",
-        "setbacks",
+        "placement",
         " and now_s < s.at_s[0] + WITHIN_S)",
         ")",
     ),
-    _numbered("one failure puts a source behind the others", "setbacks", "len(s.at_s) == TIMES_MAX and ", ""),
+    _numbered("one failure puts a source behind the others", "placement", "len(s.at_s) == TIMES_MAX and ", ""),
     _numbered(
         "one that refused comes after one on which members fail",
         "placement",
@@ -78,14 +83,14 @@ OF_CONTAINERS = (
     ),
     _numbered(
         "a source that was never heard is taken for empty",
-        "slots",
+        "replicas",
         "return bool(hold or draft.census.observed.unlisted)",
         "return bool(hold)",
     ),
     # jobs
     _numbered(
         "what has completed is done again",
-        "slots",
+        "replicas",
         "    held |= draft.census.desired.done\n",
         "",
     ),
@@ -104,14 +109,14 @@ OF_CONTAINERS = (
     ),
     _numbered(
         "an image that one engine can't get holds up all others",
-        "census",
+        "members",
         "return self.mute.union(self.pulls)",
         "return self.mute",
     ),
-    _numbered("an image that can't be had is not told", "slots", "    _tell_of_pulls(draft)\n", ""),
+    _numbered("an image that can't be had is not told", "replicas", "    _tell_of_pulls(draft)\n", ""),
     _numbered(
         "an image is looked for when nothing is missing",
-        "slots",
+        "replicas",
         "    if len(census.current) >= census.desired.size:\n        return\n",
         "",
     ),
@@ -125,96 +130,96 @@ OF_CONTAINERS = (
     _numbered("numbers are never filled", "planner", "    _fill_numbers,\n", ""),
     _numbered(
         "numbers under way are forgotten",
-        "slots",
+        "replicas",
         "    held |= {e.slot for e in draft.census.ledger.entries if e.kind is ActionKind.CREATE}\n",
         "",
     ),
     _numbered(
         "a number is taken before it is vacated",
-        "slots",
+        "replicas",
         "if slot not in vacated and not _waits(draft, slot):",
         "if not _waits(draft, slot):",
     ),
     _numbered(
         "another number is made for one that waits",
-        "slots",
+        "replicas",
         "    draft.openings.update(slots)\n",
         "    draft.openings.update(s for s in slots if not _waits(draft, s))\n",
     ),
     _numbered(
         "crash loops are not waited for",
-        "slots",
+        "replicas",
         "        draft.wake_in(failure.retry_s - draft.now_s)\n        return True\n",
         "        draft.wake_in(failure.retry_s - draft.now_s)\n",
     ),
     _numbered(
         "retries have no end", "restarts", "return 0 < desired.limits.restarts_max <= failure.count", "return False"
     ),
-    _numbered("a crash loop is not told", "slots", "elif failure.count >= CRASH_LOOP_ENDS:", "elif False:"),
-    _numbered("a partition is not told", "slots", "    if census.observed.partitioned:\n", "    if False:\n"),
-    _numbered("silent sources are not told", "slots", "    if census.observed.silent:\n", "    if False:\n"),
+    _numbered("a crash loop is not told", "replicas", "elif failure.count >= CRASH_LOOP_ENDS:", "elif False:"),
+    _numbered("a partition is not told", "replicas", "    if census.observed.partitioned:\n", "    if False:\n"),
+    _numbered("silent sources are not told", "replicas", "    if census.observed.silent:\n", "    if False:\n"),
     _numbered("a removal waits without a reason", "planner", "(slots.tell_of_left, _remove_all)", "(_remove_all,)"),
     # the dead
     _numbered("the dead are never buried", "planner", "    slots.bury,\n", ""),
-    _numbered("the dead are buried while their slot is filled", "slots", "if member.slot in coming:", "if False:"),
-    _numbered("no logs are kept", "slots", "if not is_last or member.slot not in used:", "if True:"),
+    _numbered("the dead are buried while their slot is filled", "replicas", "if member.slot in coming:", "if False:"),
+    _numbered("no logs are kept", "replicas", "if not is_last or member.slot not in used:", "if True:"),
     _numbered(
         "all dead of a slot in use are kept",
-        "slots",
+        "replicas",
         "if not is_last or member.slot not in used:",
         "if member.slot not in used:",
     ),
     _numbered(
         "the first dead is kept instead of the last",
-        "census",
+        "members",
         "return (-one.sick_s, one.created_s, one.id) > (-other.sick_s, other.created_s, other.id)",
         "return (-one.sick_s, one.created_s, one.id) < (-other.sick_s, other.created_s, other.id)",
     ),
     _numbered(
         "the dead count as there",
-        "census",
+        "members",
         "ENDED = frozenset({Life.GONE, Life.DEAD})",
         "ENDED = frozenset({Life.GONE})",
     ),
     # remedies
     _numbered("what was only created is left", "planner", "    remedy.start_created,\n", ""),
     _numbered(
-        "a start that was refused is tried for ever", "remedy", "elif census.start_was_refused(member):", "elif False:"
+        "a start that was refused is tried for ever", "health", "elif census.start_was_refused(member):", "elif False:"
     ),
     _numbered(
         "what was created for an old spec is started",
-        "remedy",
+        "health",
         "        if not is_current(census.desired, member) and member.id not in draft.awaited:\n",
         "        if False:\n",
     ),
     _numbered("the unhealthy serve on", "planner", "    remedy.stop_sick,\n", ""),
     _numbered(
         "what only starts is stopped",
-        "remedy",
+        "health",
         "or member.health is not Health.UNHEALTHY or",
         "or member.health is Health.HEALTHY or",
     ),
     # victims and rolls
     _numbered(
         "of numbered ones the healthy go first",
-        "victims",
+        "members",
         "return (counts, LIVES_BY_WORTH[member.life], well, current,",
         "return (not counts, LIVES_BY_WORTH[member.life], not well, current,",
     ),
-    _numbered("duplicates are as good as others", "victims", "current, -duplicates[member.id])", "current, 0)"),
+    _numbered("duplicates are as good as others", "members", "current, -duplicates[member.id])", "current, 0)"),
     _numbered(
         "the spread is not kept",
-        "victims",
+        "members",
         "(worth(member), -left[member.source], proof(member))",
         "(worth(member), 0, proof(member))",
     ),
     _numbered(
         "only the first removal keeps the spread",
-        "victims",
+        "members",
         "        left[member.source] += 1\n",
         "        left[member.source] = sum(m.source == member.source for m in census.staying)\n",
     ),
-    _numbered("the proven go first", "victims", "return (age, -restarts", "return (-age, -restarts"),
+    _numbered("the proven go first", "members", "return (age, -restarts", "return (-age, -restarts"),
     _numbered(
         "an old one goes before the new one has proven itself",
         "draft",
@@ -223,7 +228,7 @@ OF_CONTAINERS = (
     ),
     _numbered(
         "what was asked for is not waited for",
-        "census",
+        "members",
         "return lasting_s(desired.limits.min_ready_s)",
         "return PROVEN_S",
     ),
@@ -247,7 +252,7 @@ OF_CONTAINERS = (
         "    rollout.await_ready,\n",
     ),
     _numbered(
-        "what was there once is late", "census", "progress is None or progress.complete or", "progress is None or"
+        "what was there once is late", "members", "progress is None or progress.complete or", "progress is None or"
     ),
     _numbered("a roll is late at once", "rollout", "    if left_s > 0:\n", "    if False:\n"),
     _numbered(
@@ -264,21 +269,21 @@ OF_CONTAINERS = (
     ),
     _numbered(
         "what may not be where it is stays",
-        "census",
+        "members",
         "if desired.numbered and member.source not in desired.sources:",
         "if False:",
     ),
     # the settled template
     _numbered("what ends in a roll that never gets well is lost to it", "planner", "    slots.fill_as_before,\n", ""),
-    _numbered("what is available is not enough to go on", "settled", " or _is_proven(census):", ":"),
+    _numbered("what is available is not enough to go on", "members", " or _is_proven(census):", ":"),
     _numbered(
         "more are made as before than must serve",
-        "settled",
+        "members",
         "- len(coming(census)) - being_made(census))",
         ")",
     ),
     _numbered(
-        "a broken workload is mended by what is broken", "settled", "    return serving or", "    return True or"
+        "a broken workload is mended by what is broken", "members", "    return serving or", "    return True or"
     ),
     _numbered(
         "what is made as before leaves before it serves",
@@ -288,7 +293,7 @@ OF_CONTAINERS = (
     ),
     _numbered(
         "what was made as before is not started",
-        "remedy",
+        "health",
         " and member.id not in draft.awaited:",
         ":",
     ),
@@ -305,10 +310,10 @@ OF_CONTAINERS = (
         "if s not in waiting]",
     ),
     # time
-    _numbered("a silent source is not asked again", "recheck", "if draft.census.observed.silent or", "if False or"),
+    _numbered("a silent source is not asked again", "planner", "if draft.census.observed.silent or", "if False or"),
     _numbered(
         "containers are polled",
-        "recheck",
+        "planner",
         "return UNLISTED_S if _is_unsure(draft) else None",
         "return UNLISTED_S",
     ),

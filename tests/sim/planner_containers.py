@@ -7,14 +7,13 @@ import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.control.books import Outcome, Sight
-from skep.control.ledger import advance, begin, forgive, settle
-from skep.control.sickness import Sickness
+from skep.controller.ledger import Outcome, Sight, advance, begin, forgive, settle
 from skep.model.errors import NoImageError, RejectedError, UnavailableError
 from skep.model.plan import REMOVALS, Action, ActionKind, Plan
 from skep.model.state import Desired, Entry, Health, Ledger, Life, Member, Observed, Phase
-from skep.planning.check import check_plan
-from skep.planning.conditions import is_converged
+from skep.planner.conditions import is_converged
+from skep.planner.health import Sickness
+from skep.planner.invariants import check_plan
 from tests.sim.planner_world import BrokenPromiseError, Planner
 
 LOST_S = 30.0

@@ -24,8 +24,8 @@ from skep.model.state import (
     Observed,
     Role,
 )
-from skep.planning.backoff import create_delay_s, start_delay_s
-from skep.planning.check import check_plan
+from skep.planner.invariants import check_plan
+from skep.planner.restarts import create_delay_s, start_delay_s
 from tests.sim.planner_machines import Machine, World
 
 Planner = Callable[[Desired, Observed, Ledger, float], Plan]

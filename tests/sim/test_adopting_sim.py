@@ -2,10 +2,10 @@
 
 import pytest
 
-from skep.control.documents import adopted_path, decode
-from skep.model.adopted import AdoptedContainers
-from skep.model.request import ApplyOptions
-from skep.specs.source import SourceFile
+from skep.model.state import AdoptedContainers
+from skep.model.views import ApplyOptions
+from skep.specs.parse import SourceFile
+from skep.store.documents import adopted_path, decode
 from tests.control.values import WEB
 from tests.sim.container_run import farm
 from tests.sim.container_watch import ContainerWatch

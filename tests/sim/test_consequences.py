@@ -5,9 +5,8 @@ from typing import Any
 
 import pytest
 
-from skep.model.request import PLAIN, ApplyOptions
-from skep.model.view import ChangeView, PlanView
-from skep.specs.source import SourceFile
+from skep.model.views import PLAIN, ApplyOptions, ChangeView, PlanView
+from skep.specs.parse import SourceFile
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload

@@ -2,8 +2,8 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 
-from skep.model.view import KeyView
-from skep.specs.source import SourceFile
+from skep.model.views import KeyView
+from skep.specs.parse import SourceFile
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
 from tests.sim.loop import run
 

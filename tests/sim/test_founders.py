@@ -4,15 +4,15 @@ import contextlib
 
 import pytest
 
-from skep.control.documents import spec_of
-from skep.control.groups import GROUP_TAG
-from skep.control.join_tokens import TokenRotation
-from skep.control.machines import Group, GroupActuator
+from skep.controller.join_tokens import TokenRotation
+from skep.controller.machine_groups import Group, GroupActuator
+from skep.controller.machine_identity import GROUP_TAG
 from skep.model.errors import NotReadyError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec
 from skep.model.spec import GroupSpec
 from skep.model.state import Desired
+from skep.store.documents import spec_of
 from tests.control.desk import Desk
 from tests.control.lab import creation, nobody
 from tests.sim.controller import Simulation, group, simulation, workers

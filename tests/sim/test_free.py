@@ -1,8 +1,8 @@
 """Keys that are freed: their members stay as they are, nothing of skep's is left behind, and they can be taken back."""
 
-from skep.control.documents import cluster_path, record_path
-from skep.model.cluster import StaticCluster
+from skep.model.engine import StaticCluster
 from skep.model.spec import Key
+from skep.store.documents import cluster_path, record_path
 from tests.control.values import WEB, WORKERS
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

@@ -3,9 +3,9 @@
 from collections import Counter
 from collections.abc import Sequence
 
-from skep.adapters.store_memory import MemoryStore
-from skep.model.cluster import StaticCluster
+from skep.model.engine import StaticCluster
 from skep.ports import Versioned
+from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.control.join_tokens import AGE_MAX_S, QUIET_S, TokenRotation
+from skep.controller.join_tokens import AGE_MAX_S, QUIET_S, TokenRotation
 from skep.model.engine import JoinTokens
 from skep.model.state import Role
 from tests.control.test_clusters import ADDRESSES, Town, in_town

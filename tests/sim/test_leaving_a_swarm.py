@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.model.cluster import StaticCluster
+from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
+from skep.store.memory import MemoryStore
 from tests.fakes.foreign import ForeignInstances
 from tests.sim.controller import Simulation, group, simulation, workers, workload
 from tests.sim.loop import run

@@ -6,9 +6,9 @@ from itertools import product
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.model.cluster import StaticCluster
-from skep.specs.source import SourceFile
+from skep.model.engine import StaticCluster
+from skep.specs.parse import SourceFile
+from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
 from tests.sim.loop import run
 

@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.model.cluster import StaticCluster
+from skep.model.engine import StaticCluster
+from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
 from tests.sim.test_lost_clusters import there

@@ -7,24 +7,24 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from random import Random
 
-from skep.adapters.clock import SystemClock
-from skep.adapters.docker import DockerEngines
-from skep.adapters.store_memory import MemoryStore
-from skep.control.clusters import ClusterBook
-from skep.control.core import Core, Options
-from skep.control.core import World as Ports
-from skep.control.endpoints import EngineBook
-from skep.control.hub import Hub
+from skep.clock import SystemClock
+from skep.controller.clusters import ClusterBook
+from skep.controller.control_plane import Core, Options
+from skep.controller.control_plane import World as Ports
+from skep.controller.engines import EngineBook
+from skep.controller.event_watch import Hub
+from skep.docker.engine import DockerEngines
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
 from skep.model.state import Life
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from skep.plugins.file import FileInstances
-from skep.plugins.flavor_vanilla import VanillaFlavor
+from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
 from skep.plugins.simulator import SimulatorInstances
 from skep.ports import Clock
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
+from skep.store.memory import MemoryStore
 from tests.conditions import until
 from tests.sim.controller import PlainSecrets, texts
 from tests.sim.loop import SimClock, run

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 from skep.model.spec import Key
 from skep.model.state import ConditionType
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from tests.sim.controller import Simulation, group
 from tests.sim.test_controller import quickstart, simulated
 

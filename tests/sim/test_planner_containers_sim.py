@@ -10,7 +10,7 @@ import pytest
 from skep.model.plan import ActionKind, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import Desired, Ledger, Life, Limits, Observed
-from skep.planning.planner import plan
+from skep.planner.planner import plan
 from tests.sim.planner_containers import ContainerSimulation
 from tests.sim.planner_containers_run import run_containers
 from tests.sim.planner_world import BrokenPromiseError

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.plan import ActionKind, NoteKind, Plan, Reason
 from skep.model.state import Desired, Ledger, Observed
-from skep.planning.planner import plan
+from skep.planner.planner import plan
 from tests.sim.planner_run import run
 from tests.sim.planner_world import BrokenPromiseError
 from tests.sim.seeds import batches

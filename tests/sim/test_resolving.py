@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from skep.control.fixing import fixed
+from skep.controller.image_digests import fixed
 from skep.model.engine import Image
-from skep.model.request import ApplyOptions
 from skep.model.state import Record
-from skep.specs.source import SourceFile
+from skep.model.views import ApplyOptions
+from skep.specs.parse import SourceFile
 from tests.control.lab import WEB as WEB_OF
 from tests.control.lab import document_of
 from tests.sim.container_farm import HOUR_S, Farm, farmed

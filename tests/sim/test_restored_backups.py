@@ -2,11 +2,11 @@
 
 import pytest
 
-from skep.adapters.store_memory import MemoryStore
-from skep.control.records import RESTORED_PATH
-from skep.model.cluster import StaticCluster
+from skep.controller.repository import RESTORED_PATH
+from skep.model.engine import StaticCluster
 from skep.model.spec import Key
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
+from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
 from tests.sim.loop import run
 from tests.sim.test_lost_clusters import there

@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 
-from skep.control.documents import decode
 from skep.model.state import Phase, Record
+from skep.store.documents import decode
 from tests.sim.container_farm import HOUR_S, Farm
 from tests.sim.container_run import farm
 from tests.sim.container_watch import FewestAvailable

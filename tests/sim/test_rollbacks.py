@@ -14,7 +14,7 @@ import pytest
 
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
-from skep.model.view import KeyView, RevisionView
+from skep.model.views import KeyView, RevisionView
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm

@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.control.documents import decode, encode_record, record_path
-from skep.model.cluster import StaticCluster
+from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.spec import Key
 from skep.model.state import ConditionType, Record
+from skep.store.documents import decode, encode_record, record_path
 from tests.sim.controller import Simulation, group, managers, simulation, workers, workload
 from tests.sim.loop import run
 

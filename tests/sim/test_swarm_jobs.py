@@ -4,9 +4,9 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from skep.cli.state import state_of
+from skep.cli.tables import state_of
 from skep.model.state import ConditionType
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from tests.fakes.services import Orchestrator
 from tests.fakes.swarm import SimNode, SimSwarm
 from tests.server.bodies import as_json

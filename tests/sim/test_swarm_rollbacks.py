@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 
 from skep.model.state import ConditionType
-from skep.model.view import KeyView
+from skep.model.views import KeyView
 from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

@@ -2,8 +2,8 @@
 
 import pytest
 
-from skep.control.teardown import remove_workloads
-from skep.model.cluster import StaticCluster
+from skep.daemon import remove_workloads
+from skep.model.engine import StaticCluster
 from skep.model.errors import UnavailableError
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from skep.cli.state import state_of
+from skep.cli.tables import state_of
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
 from tests.server.bodies import as_json

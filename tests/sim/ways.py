@@ -6,11 +6,11 @@ from typing import Any
 
 import pytest
 
-from skep.control.committed_groups import CommittedGroups
+from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.errors import RefusedError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup
-from skep.specs.source import SourceFile
+from skep.specs.parse import SourceFile
 from tests.sim.controller import Simulation, texts
 
 

@@ -5,9 +5,8 @@ import json
 import pytest
 
 from skep.model.errors import Fault, InvalidError
-from skep.specs.json_text import read_json
-from skep.specs.node import KEY_MAX, REPEATED_MAX, Lines
-from skep.specs.source import SourceFile, parse, prepared, read
+from skep.specs.json_reader import KEY_MAX, REPEATED_MAX, Lines, read_json
+from skep.specs.parse import SourceFile, parse, prepared, read
 
 WEB = '{"Name": "web", "Image": "web:1", "Count": 1}'
 

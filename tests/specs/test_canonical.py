@@ -8,8 +8,8 @@ from hypothesis import HealthCheck as Noise
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from skep.cli.documents import json_lines, yaml_lines
-from skep.cli.json_text import read_json
+from skep.cli.http import read_json
+from skep.cli.output import json_lines, yaml_lines
 from skep.model.errors import InvalidError
 from skep.model.json import RawJson
 from skep.model.spec import (
@@ -30,7 +30,7 @@ from skep.model.spec import (
     WorkloadSpec,
 )
 from skep.specs.canonical import from_json, is_same, to_json
-from skep.specs.source import SourceFile, parse
+from skep.specs.parse import SourceFile, parse
 
 NAMES = st.from_regex(r"[a-zA-Z0-9]([-_.a-zA-Z0-9]{0,10}[a-zA-Z0-9])?", fullmatch=True)
 TEXTS = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=8)

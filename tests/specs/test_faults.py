@@ -5,12 +5,11 @@ from pathlib import Path
 import pytest
 
 from skep.model.errors import InvalidError
-from skep.specs.binding import Properties
 from skep.specs.devices import DevicePart, GpusPart
 from skep.specs.group import AllocationPart, GroupDocument, GroupPart, PluginPart, UpdatingPart
-from skep.specs.node import NODES_MAX, TEXT_MAX
-from skep.specs.source import DOCUMENTS_MAX, SourceFile, parse
-from skep.specs.updating import RollingPart
+from skep.specs.json_reader import NODES_MAX, TEXT_MAX
+from skep.specs.parse import DOCUMENTS_MAX, SourceFile, parse
+from skep.specs.schema import Properties
 from skep.specs.workload import (
     FilePart,
     HealthCheckPart,
@@ -18,10 +17,11 @@ from skep.specs.workload import (
     MountPart,
     PortPart,
     RestartPart,
+    RollingPart,
     WorkloadDocument,
 )
-from skep.specs.yaml_text import TEXT_MAX as YAML_TEXT_MAX
-from skep.specs.yaml_text import VALUES_MAX
+from skep.specs.yaml_reader import TEXT_MAX as YAML_TEXT_MAX
+from skep.specs.yaml_reader import VALUES_MAX
 
 PAGE = Path(__file__).parents[2] / "docs" / "specs.md"
 

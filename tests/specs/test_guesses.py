@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.errors import InvalidError
-from skep.specs.source import SourceFile, parse
+from skep.specs.parse import SourceFile, parse
 
 
 def told(field: str) -> str:

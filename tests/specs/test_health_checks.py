@@ -5,7 +5,7 @@ import json
 import pytest
 
 from skep.model.spec import HealthCheck, WorkloadSpec
-from skep.specs.source import SourceFile, parse
+from skep.specs.parse import SourceFile, parse
 
 
 @pytest.mark.parametrize(

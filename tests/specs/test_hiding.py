@@ -6,8 +6,8 @@ import pytest
 
 from skep.model.spec import GroupSpec, WorkloadSpec
 from skep.specs.canonical import to_json
-from skep.specs.hiding import hidden_faults, hidden_text
-from skep.specs.source import SourceFile, parse
+from skep.specs.hidden_values import hidden_faults, hidden_text
+from skep.specs.parse import SourceFile, parse
 
 WEB = 'Name: web\nImage: nginx\nCount: 1\nLabels: {team: shop}\nEnv:\n  PASSWORD: "geheim"\n  EMPTY: ""\n'
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from skep.control.revisions import shown_spec
+from skep.controller.revisions import shown_spec
 from skep.model.spec import WorkloadSpec
 from skep.specs.canonical import from_json, to_json
-from skep.specs.source import SourceFile, parse, read
+from skep.specs.parse import SourceFile, parse, read
 
 YAML = "Name: w\nImage: i\nCount: 1\nSecrets:\n- Source: s\n  Mode: %s\n"
 

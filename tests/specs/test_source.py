@@ -23,7 +23,7 @@ from skep.model.spec import (
     Updating,
     WorkloadSpec,
 )
-from skep.specs.source import SourceFile, parse, read
+from skep.specs.parse import SourceFile, parse, read
 
 ROOT_DIR = Path(__file__).parents[2]
 

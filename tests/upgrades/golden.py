@@ -9,11 +9,11 @@ import hmac
 import json
 from collections.abc import Mapping
 
-from skep.control.groups import fingerprint as machines_fingerprint
+from skep.controller.machine_identity import fingerprint as machines_fingerprint
 from skep.model.spec import GroupSpec, WorkloadSpec
-from skep.planning import container, service
+from skep.planner import container_spec, service_spec
 from skep.specs.canonical import to_json
-from skep.specs.source import SourceFile, parse
+from skep.specs.parse import SourceFile, parse
 from tests.upgrades.written import GROUPS, WORKLOADS
 
 DIGEST = "sha256:" + "b" * 64
@@ -24,10 +24,10 @@ def keyed_hash(value: str) -> str:
     return hmac.new(bytes(range(32)), value.encode(), hashlib.sha256).hexdigest()
 
 
-def names_of(spec: WorkloadSpec) -> service.Names:
+def names_of(spec: WorkloadSpec) -> service_spec.Names:
     """A cluster that has all that is named."""
     secrets, configs = ({r.source: f"{r.source}-id" for r in refs} for refs in (spec.secrets, spec.configs))
-    return service.Names(secrets, configs, {n: f"{n}-id" for n in spec.networks})
+    return service_spec.Names(secrets, configs, {n: f"{n}-id" for n in spec.networks})
 
 
 def image_of(spec: WorkloadSpec) -> str:
@@ -42,14 +42,14 @@ def made_of(written: Mapping[str, object]) -> Mapping[str, object]:
     told = {"written": written, "canonical": to_json(spec).decode()}
     if isinstance(spec, GroupSpec):
         return {**told, "fingerprint": machines_fingerprint(spec)}
-    on_swarm = service.render(spec, image_of(spec), "skep", names_of(spec))
-    on_engines = container.render(spec, image_of(spec), "skep")
+    on_swarm = service_spec.render(spec, image_of(spec), "skep", names_of(spec))
+    on_engines = container_spec.render(spec, image_of(spec), "skep")
     return {
         **told,
         "service": on_swarm,
-        "service_fingerprint": service.fingerprint(on_swarm, keyed_hash),
+        "service_fingerprint": service_spec.fingerprint(on_swarm, keyed_hash),
         "container": on_engines,
-        "container_fingerprint": service.fingerprint(on_engines, keyed_hash),
+        "container_fingerprint": service_spec.fingerprint(on_engines, keyed_hash),
     }
 
 

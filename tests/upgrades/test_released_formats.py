@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from skep.control.groups import fingerprint as machines_fingerprint
+from skep.controller.machine_identity import fingerprint as machines_fingerprint
 from skep.model.spec import GroupSpec, Rolling, WorkloadSpec
-from skep.planning import container, service
+from skep.planner import container_spec, service_spec
 from skep.specs.canonical import from_json, to_json
 from tests.fakes.tasks import with_defaults
 from tests.upgrades.golden import image_of, keyed_hash, made_of, names_of
@@ -42,36 +42,42 @@ def test_fingerprints_stay_as_the_release_made_them(release: str, made: dict[str
     if isinstance(spec, GroupSpec):
         assert machines_fingerprint(spec) == made["fingerprint"]
         return
-    on_swarm = service.render(spec, image_of(spec), "skep", names_of(spec), service.FIRST_FORMAT)
-    on_engines = container.render(spec, image_of(spec), "skep", service.FIRST_FORMAT)
-    assert service.fingerprint(on_swarm, keyed_hash) == made["service_fingerprint"]
-    assert service.fingerprint(on_engines, keyed_hash) == made["container_fingerprint"]
+    on_swarm = service_spec.render(spec, image_of(spec), "skep", names_of(spec), service_spec.FIRST_FORMAT)
+    on_engines = container_spec.render(spec, image_of(spec), "skep", service_spec.FIRST_FORMAT)
+    assert service_spec.fingerprint(on_swarm, keyed_hash) == made["service_fingerprint"]
+    assert service_spec.fingerprint(on_engines, keyed_hash) == made["container_fingerprint"]
 
 
 @pytest.mark.parametrize(("release", "made"), WORKLOADS)
 def test_a_service_of_a_release_is_rendered_as_it_was_sent(release: str, made: dict[str, Any]) -> None:
     spec = from_json(made["canonical"].encode())
     assert isinstance(spec, WorkloadSpec)
-    live = with_defaults(service.labelled(made["service"], "u1", made["service_fingerprint"]))
-    written = service.format_kept(live["Labels"], made["service_fingerprint"])
-    rendered = service.render(spec, image_of(spec), "skep", names_of(spec), written)
-    assert (written, rendered, service.drift(rendered, live)) == (FORMATS[release], made["service"], ())
+    live = with_defaults(service_spec.labelled(made["service"], "u1", made["service_fingerprint"]))
+    written = service_spec.format_kept(live["Labels"], made["service_fingerprint"])
+    rendered = service_spec.render(spec, image_of(spec), "skep", names_of(spec), written)
+    assert (written, rendered, service_spec.drift(rendered, live)) == (FORMATS[release], made["service"], ())
 
 
 def test_a_service_whose_spec_has_changed_is_written_in_the_newest_format() -> None:
-    labels = {service.FINGERPRINT_LABEL: "before"}
-    assert service.format_kept(labels, "after") == service.FORMAT
-    assert service.format_kept({**labels, service.FORMAT_LABEL: "2"}, "before") == 2
-    assert service.format_kept({**labels, service.FORMAT_LABEL: "what?"}, "before") == service.FIRST_FORMAT
+    labels = {service_spec.FINGERPRINT_LABEL: "before"}
+    assert service_spec.format_kept(labels, "after") == service_spec.FORMAT
+    assert service_spec.format_kept({**labels, service_spec.FORMAT_LABEL: "2"}, "before") == 2
+    assert (
+        service_spec.format_kept({**labels, service_spec.FORMAT_LABEL: "what?"}, "before") == service_spec.FIRST_FORMAT
+    )
 
 
 def _format_of(before: WorkloadSpec, now: WorkloadSpec) -> int:
     """In which format a service is mended that the first release made of one spec, and that is to follow another."""
-    written = service.labelled(service.render(before, "web:1", "skep", service.NO_NAMES, 1), "u1", "before")
+    written = service_spec.labelled(
+        service_spec.render(before, "web:1", "skep", service_spec.NO_NAMES, 1), "u1", "before"
+    )
     live = with_defaults(written)
-    rendered = {f: service.render(now, "web:1", "skep", service.NO_NAMES, f) for f in (1, service.FORMAT)}
+    rendered = {
+        f: service_spec.render(now, "web:1", "skep", service_spec.NO_NAMES, f) for f in (1, service_spec.FORMAT)
+    }
     wanted = "before" if now == before else "after"
-    return service.format_of_service(live["Labels"], live["TaskTemplate"], rendered, wanted)
+    return service_spec.format_of_service(live["Labels"], live["TaskTemplate"], rendered, wanted)
 
 
 @pytest.mark.parametrize(
@@ -80,8 +86,8 @@ def _format_of(before: WorkloadSpec, now: WorkloadSpec) -> int:
         ("nothing changed", {}, {}, 1),
         ("it is scaled", {}, {"count": 5}, 1),
         ("its pace is another", {}, {"updating": Rolling(1)}, 1),
-        ("its containers are others", {}, {"user": "1000"}, service.FORMAT),
-        ("no node of a Swarm could run it", {"constraints": ("node.platform.arch==amd64",)}, {}, service.FORMAT),
+        ("its containers are others", {}, {"user": "1000"}, service_spec.FORMAT),
+        ("no node of a Swarm could run it", {"constraints": ("node.platform.arch==amd64",)}, {}, service_spec.FORMAT),
         ("nodes run it", {"constraints": ("node.platform.arch!=amd64",)}, {"count": 5}, 1),
     ],
 )

@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from skep.infrakit.codec import Refusal, Request, RpcError, decode_answer, decode_request, encode_request, error, result
 from skep.model.json import RawJson
-from skep.wire.envelope import Refusal, Request, RpcError, decode_answer, decode_request, encode_request, error, result
-from skep.wire.go_decode import GoDecodeError
+from skep.specs.go_json import GoDecodeError
 
 JSON_VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text(),

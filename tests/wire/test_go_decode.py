@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from skep.model.json import RawJson
-from skep.wire import go_decode
-from skep.wire.go_decode import GoDecodeError, GoTypeError, fields, quoted, string, string_map, written
+from skep.specs import go_json
+from skep.specs.go_json import GoDecodeError, GoTypeError, fields, quoted, string, string_map, written
 from tests.wire.test_envelope import RAW
 
 TEXT = st.text(max_size=20)
@@ -48,18 +48,18 @@ U64 = 2**64 - 1
 @pytest.mark.parametrize(
     ("read", "sent", "value"),
     [
-        (go_decode.text, "null", ""),
-        (go_decode.text, '"\\u00e9\\n"', "é\n"),
-        (go_decode.optional_text, "null", None),
-        (go_decode.optional_text, '""', ""),
-        (go_decode.truth, "null", False),
-        (go_decode.truth, "true", True),
-        (go_decode.unsigned, "null", 0),
-        (go_decode.unsigned, f"{U64}", U64),
-        (go_decode.texts, "null", ()),
-        (go_decode.texts, '["a",null]', ("a", "")),
-        (go_decode.text_map, "null", {}),
-        (go_decode.text_map, '{"A":"1","a":null,"A":"2"}', {"A": "2", "a": ""}),
+        (go_json.text, "null", ""),
+        (go_json.text, '"\\u00e9\\n"', "é\n"),
+        (go_json.optional_text, "null", None),
+        (go_json.optional_text, '""', ""),
+        (go_json.truth, "null", False),
+        (go_json.truth, "true", True),
+        (go_json.unsigned, "null", 0),
+        (go_json.unsigned, f"{U64}", U64),
+        (go_json.texts, "null", ()),
+        (go_json.texts, '["a",null]', ("a", "")),
+        (go_json.text_map, "null", {}),
+        (go_json.text_map, '{"A":"1","a":null,"A":"2"}', {"A": "2", "a": ""}),
     ],
 )
 def test_values_and_their_zeros(read: Callable[[RawJson | None], object], sent: str, value: object) -> None:
@@ -71,20 +71,20 @@ def test_values_and_their_zeros(read: Callable[[RawJson | None], object], sent: 
 @pytest.mark.parametrize(
     ("read", "sent", "words"),
     [
-        (go_decode.text, "5", "number into Go struct field A.B of type string"),
-        (go_decode.text, "{}", "object into Go struct field A.B of type string"),
-        (go_decode.optional_text, "true", "bool into Go struct field A.B of type string"),
-        (go_decode.truth, '"true"', "string into Go struct field A.B of type bool"),
-        (go_decode.truth, "1", "number into Go struct field A.B of type bool"),
-        (go_decode.unsigned, '"5"', "string into Go struct field A.B of type uint"),
-        (go_decode.unsigned, "-1", "number -1 into Go struct field A.B of type uint"),
-        (go_decode.unsigned, "1.0", "number 1.0 into Go struct field A.B of type uint"),
-        (go_decode.unsigned, "1e3", "number 1e3 into Go struct field A.B of type uint"),
-        (go_decode.unsigned, f"{U64 + 1}", f"number {U64 + 1} into Go struct field A.B of type uint"),
-        (go_decode.texts, '"a"', "string into Go struct field A.B of type []string"),
-        (go_decode.texts, "[1]", "number into Go struct field A.B of type string"),
-        (go_decode.text_map, "[]", "array into Go struct field A.B of type map[string]string"),
-        (go_decode.text_map, '{"a":{}}', "object into Go struct field A.B of type string"),
+        (go_json.text, "5", "number into Go struct field A.B of type string"),
+        (go_json.text, "{}", "object into Go struct field A.B of type string"),
+        (go_json.optional_text, "true", "bool into Go struct field A.B of type string"),
+        (go_json.truth, '"true"', "string into Go struct field A.B of type bool"),
+        (go_json.truth, "1", "number into Go struct field A.B of type bool"),
+        (go_json.unsigned, '"5"', "string into Go struct field A.B of type uint"),
+        (go_json.unsigned, "-1", "number -1 into Go struct field A.B of type uint"),
+        (go_json.unsigned, "1.0", "number 1.0 into Go struct field A.B of type uint"),
+        (go_json.unsigned, "1e3", "number 1e3 into Go struct field A.B of type uint"),
+        (go_json.unsigned, f"{U64 + 1}", f"number {U64 + 1} into Go struct field A.B of type uint"),
+        (go_json.texts, '"a"', "string into Go struct field A.B of type []string"),
+        (go_json.texts, "[1]", "number into Go struct field A.B of type string"),
+        (go_json.text_map, "[]", "array into Go struct field A.B of type map[string]string"),
+        (go_json.text_map, '{"a":{}}', "object into Go struct field A.B of type string"),
     ],
 )
 def test_other_types_are_refused_in_gos_words(
@@ -97,26 +97,26 @@ def test_other_types_are_refused_in_gos_words(
 
 def test_a_value_by_itself_has_no_field_in_its_fault() -> None:
     with pytest.raises(GoTypeError, match=r"^json: cannot unmarshal array into Go value of type string$"):
-        go_decode.text(_raw("[]"))
+        go_json.text(_raw("[]"))
 
 
 def test_a_number_of_a_million_digits_is_refused_at_once() -> None:
     with pytest.raises(GoTypeError) as told:
-        go_decode.unsigned(_raw("9" * 1_000_000))
+        go_json.unsigned(_raw("9" * 1_000_000))
     assert len(str(told.value)) < 200
 
 
 @given(st.dictionaries(TEXT, TEXT))
 def test_a_map_of_texts_is_written_in_byte_order_and_read_again(values: dict[str, str]) -> None:
     raw = string_map(values)
-    assert go_decode.text_map(raw) == values
+    assert go_json.text_map(raw) == values
     assert list(json.loads(raw) or {}) == sorted(values, key=str.encode)
 
 
 @given(TEXT)
 def test_a_text_is_written_and_read_again(text: str) -> None:
     raw = string(text)
-    assert go_decode.text(raw) == text
+    assert go_json.text(raw) == text
     assert not {*"<>&\u2028\u2029"} & {*raw.decode()}
 
 
@@ -158,4 +158,4 @@ def test_names_are_quoted_as_go_does(name: str, shown: str) -> None:
 @pytest.mark.parametrize("raw", [b'{"a":1', b'{"a":', b"{", b'{"a":"\\x"}'])
 def test_what_is_no_json_is_said_to_be_none(raw: bytes) -> None:
     with pytest.raises(GoDecodeError):
-        go_decode.first_value(raw)
+        go_json.first_value(raw)

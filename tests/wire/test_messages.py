@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from skep.infrakit import calls, codec
+from skep.infrakit.calls import Interface
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.wire import calls, messages
-from skep.wire.calls import Interface
-from skep.wire.go_decode import GoTypeError, written
+from skep.specs.go_json import GoTypeError, written
 from tests.wire.test_envelope import RAW
 
 TEXT = st.text(max_size=12)
@@ -39,8 +39,8 @@ GROUP_DESCRIPTIONS = st.builds(GroupDescription, st.lists(DESCRIPTIONS, max_size
 
 @given(SPECS)
 def test_instance_specs(spec: InstanceSpec) -> None:
-    raw = messages.instance_spec_to_wire(spec)
-    assert messages.instance_spec_from_wire(raw) == spec
+    raw = codec.instance_spec_to_wire(spec)
+    assert codec.instance_spec_from_wire(raw) == spec
     assert list(json.loads(raw)) == ["Properties", "Tags", "Init", "LogicalID", "Attachments"]
     assert calls.read_provision(calls.provision_params(spec)) == spec
     assert calls.read_spec(calls.spec_result(spec)) == spec
@@ -48,8 +48,8 @@ def test_instance_specs(spec: InstanceSpec) -> None:
 
 @given(DESCRIPTIONS, DENSE)
 def test_descriptions(description: InstanceDescription, properties: RawJson) -> None:
-    raw = messages.description_to_wire(description)
-    assert messages.description_from_wire(raw) == description
+    raw = codec.description_to_wire(description)
+    assert codec.description_from_wire(raw) == description
     assert list(json.loads(raw)) == ["ID", "LogicalID", "Tags"]
     assert calls.read_member(calls.member_params(properties, description)) == (properties, description)
     assert calls.read_descriptions(calls.descriptions_result([description])) == (description,)
@@ -57,8 +57,8 @@ def test_descriptions(description: InstanceDescription, properties: RawJson) -> 
 
 @given(DENSE, SPECS, ALLOCATIONS)
 def test_allocations(properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> None:
-    raw = messages.allocation_to_wire(allocation)
-    assert messages.allocation_from_wire(raw) == allocation
+    raw = codec.allocation_to_wire(allocation)
+    assert codec.allocation_from_wire(raw) == allocation
     assert list(json.loads(raw)) == ["Size", "LogicalIDs"]
     asked = calls.prepare_params(properties, spec, allocation)
     assert calls.read_prepare(asked) == (properties, spec, allocation)
@@ -84,12 +84,12 @@ def test_a_health_of_no_meaning_is_unknown() -> None:
 
 def test_nothing_is_written_as_go_writes_it() -> None:
     """Maps and lists that were never made are null, but for the machines of a listing (captured in 2.4)."""
-    assert messages.instance_spec_to_wire(InstanceSpec()) == (
+    assert codec.instance_spec_to_wire(InstanceSpec()) == (
         b'{"Properties":null,"Tags":null,"Init":"","LogicalID":null,"Attachments":null}'
     )
-    assert messages.description_to_wire(InstanceDescription("a")) == b'{"ID":"a","LogicalID":null,"Tags":null}'
-    assert messages.allocation_to_wire(Allocation()) == b'{"Size":0,"LogicalIDs":null}'
-    assert messages.group_to_wire(CommittedGroup("g")) == b'{"ID":"g","Properties":null}'
+    assert codec.description_to_wire(InstanceDescription("a")) == b'{"ID":"a","LogicalID":null,"Tags":null}'
+    assert codec.allocation_to_wire(Allocation()) == b'{"Size":0,"LogicalIDs":null}'
+    assert codec.group_to_wire(CommittedGroup("g")) == b'{"ID":"g","Properties":null}'
     assert calls.descriptions_result([]) == b'{"Descriptions":[]}'
     assert calls.groups_result([]) == b'{"Groups":null}'
     assert calls.group_description_result(GroupDescription()) == b'{"Description":{"Instances":[],"Converged":false}}'

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
+from skep.infrakit import calls
+from skep.infrakit.codec import Request, decode_answer, decode_request, encode_request, result
 from skep.model.json import RawJson
-from skep.wire import calls
-from skep.wire.envelope import Request, decode_answer, decode_request, encode_request, result
 from tests.wire.transcripts import EXCHANGES, Exchange
 
 Read = Callable[[RawJson], Any]

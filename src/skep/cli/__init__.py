@@ -1,1 +1,1 @@
-"""The command line: read, call, print. Imports nothing of skep but itself; the server's code only inside `serve`."""
+"""The `skep` command line. Server code is imported only inside the commands that need it."""

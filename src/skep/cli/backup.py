@@ -7,9 +7,8 @@ from __future__ import annotations
 
 import os
 
-from skep.cli.output import emit
-from skep.cli.place import state_dir
-from skep.cli.spoken import spoken
+from skep.cli.client import state_dir
+from skep.cli.output import ServerErrors, emit
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,9 +28,9 @@ def back_up(file: str, folder: str | None, form: str) -> None:
     """
     from pathlib import Path  # noqa: PLC0415 - a moment that no other command needs
 
-    from skep.adapters.state_backup import back_up as copy  # noqa: PLC0415
+    from skep.store.backup import back_up as copy  # noqa: PLC0415
 
-    with spoken():
+    with ServerErrors():
         done = copy(_folder(folder), Path(os.path.abspath(os.path.expanduser(file))))
     _tell(done, form, f"backed up {_folder(folder)} to {done.path}")
 
@@ -49,9 +48,9 @@ def restore(file: str, force: bool, folder: str | None, form: str) -> None:
     """
     from pathlib import Path  # noqa: PLC0415 - a moment that no other command needs
 
-    from skep.adapters.state_backup import restore as put_back  # noqa: PLC0415
+    from skep.store.backup import restore as put_back  # noqa: PLC0415
 
-    with spoken():
+    with ServerErrors():
         done = put_back(Path(os.path.abspath(os.path.expanduser(file))), _folder(folder), force=force)
     _tell(done, form, f"restored {done.path}")
 

@@ -8,10 +8,8 @@ from __future__ import annotations
 import os
 import time
 
-from skep.cli.failures import Failure
-from skep.cli.output import Table, emit, flush, show
-from skep.cli.place import state_dir
-from skep.cli.spoken import spoken
+from skep.cli.client import state_dir
+from skep.cli.output import Failure, ServerErrors, Table, emit, flush, show
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -35,7 +33,7 @@ def ca(folder: str | None, days: int, force: bool, form: str) -> None:
       skep certs ca --dir /srv/certs --days 1825
     """
     place = _place(folder)
-    with spoken():
+    with ServerErrors():
         made = place.make_ca(time.time(), days, force=force)
     _tell([made], form, "made the CA")
 
@@ -87,10 +85,10 @@ def _make(
     force: bool,
     form: str,
 ) -> None:
-    from skep.adapters.certificates import Use, wanted  # noqa: PLC0415 - what no other command needs
+    from skep.certificates.ca import Use, wanted  # noqa: PLC0415 - what no other command needs
 
     place = _place(folder)
-    with spoken():
+    with ServerErrors():
         asked = wanted(name, tuple(Use(use) for use in uses), role, addresses)
         made = place.make(name, asked, time.time(), days, force=force)
     _tell([made], form, "made")
@@ -107,7 +105,7 @@ def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: st
       skep certs renew ann node-1
     """
     place = _place(folder)
-    with spoken():
+    with ServerErrors():
         made = place.renew(names, time.time(), days or 0)
     _tell(made, form, "renewed", f"There are no certificates in {place.path}.")
 
@@ -124,7 +122,7 @@ def listed(folder: str | None, within_days: int | None, form: str) -> None:
     """
     place = _place(folder)
     now_s = time.time()
-    with spoken():
+    with ServerErrors():
         found = [_view(one, now_s) for one in place.listed(now_s)]
     emit(found, form, lambda: show(certificates(found), f"There are no certificates in {place.path}."))
     if within_days is not None:
@@ -201,7 +199,7 @@ def _day(seconds: float) -> str:
 def _place(folder: str | None) -> Any:
     from pathlib import Path  # noqa: PLC0415 - its classes are the adapters'
 
-    from skep.adapters.certificate_folder import CertificateFolder  # noqa: PLC0415 - what no other command needs
+    from skep.certificates.folder import CertificateFolder  # noqa: PLC0415 - what no other command needs
 
     named = os.path.expanduser(folder) if folder else os.path.join(state_dir(os.environ, os.getuid()), "certs")
     return CertificateFolder(Path(os.path.abspath(named)))

@@ -1,17 +1,23 @@
-"""The server's API over its unix socket. HTTP by hand: http.client would take longer to load than all of a command."""
+"""API client on the unix socket."""
 
 from __future__ import annotations
 
+# pathlib would take longer to load than all the rest.
+# ruff: noqa: PTH111, PTH118, PTH123
+import os
 from _socket import AF_UNIX, SOCK_STREAM, socket
 
-from skep.cli.exchange import AnswerError, read_answer, write_request
-from skep.cli.failures import BrokenOff, Failure, NoServer, Refusal
-from skep.cli.json_text import read_json
+from skep.cli.http import AnswerError, read_answer, read_json, write_request
+from skep.cli.output import BrokenOff, Failure, NoServer, Refusal
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
     from os import PathLike
     from typing import Any
+
+
+# --- The server's API over its unix socket. HTTP by hand: http.client would take longer to load than all of a command.
 
 TIMEOUT_S = 30.0
 """A request only stores or reads; the work comes after it."""
@@ -79,3 +85,52 @@ def _send(connection: socket, request: bytes) -> None:
         connection.sendall(request)
     except (BrokenPipeError, ConnectionResetError):
         return
+
+
+# --- Where the server of this user listens.
+
+SOCKET_NAME = "skep.sock"
+CONFIG_NAME = "skep.toml"
+
+
+def state_dir(environ: Mapping[str, str], uid: int) -> str:
+    """`$SKEP_STATE_DIR`, else /var/lib/skep for root, else `$XDG_STATE_HOME/skep`."""
+    if environ.get("SKEP_STATE_DIR"):
+        return os.path.expanduser(environ["SKEP_STATE_DIR"])
+    if uid == 0:
+        return "/var/lib/skep"
+    home = os.path.expanduser(environ.get("HOME") or "~")
+    return os.path.join(environ.get("XDG_STATE_HOME") or os.path.join(home, ".local", "state"), "skep")
+
+
+def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:
+    """The socket that a flag or SKEP_SOCKET names, else the one of skep.toml, else STATE/skep.sock.
+
+    Failure: skep.toml can't be read, so that nobody knows.
+    """
+    named = socket or environ.get("SKEP_SOCKET")
+    if named:
+        return os.path.expanduser(named)
+    state = os.path.expanduser(folder) if folder else state_dir(environ, os.getuid())
+    config = os.path.expanduser(environ.get("SKEP_CONFIG") or os.path.join(state, CONFIG_NAME))
+    return _configured(config) or os.path.join(state, SOCKET_NAME)
+
+
+def _configured(config: str) -> str:
+    """What the file of settings says; empty when there is none, or nothing of it."""
+    try:
+        with open(config, encoding="utf-8") as file:
+            text = file.read()
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return ""
+    except (OSError, UnicodeDecodeError) as error:
+        raise Failure(f"can't read {config}: {error}; --socket or SKEP_SOCKET names the server's socket") from error
+    if "socket" not in text:
+        return ""
+    import tomllib  # noqa: PLC0415 - takes longer to load than all the rest
+
+    try:
+        socket = tomllib.loads(text).get("socket", "")
+    except tomllib.TOMLDecodeError as error:
+        raise Failure(f"{config} is not TOML: {error}; --socket or SKEP_SOCKET names the server's socket") from error
+    return os.path.expanduser(socket) if isinstance(socket, str) else ""

@@ -1,9 +1,129 @@
-"""Every command, as a table."""
+"""Table of commands."""
 
 from __future__ import annotations
 
-from skep.cli.duration import duration, since
-from skep.cli.parameter import Command, Parameter
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+    from typing import Any
+
+
+# --- `90`, `90s`, `5m`, `1h30m` as seconds.
+
+UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+
+DIGITS = "0123456789"
+
+
+def seconds(text: str) -> float | None:
+    """None for what is no duration; a plain number counts seconds."""
+    whole, point, part = text.partition(".")
+    if _is_number(whole) and (not point or _is_number(part)):
+        return float(text)
+    found_s, number = 0, ""
+    for one in text:
+        if one in UNITS_S and number:
+            found_s, number = found_s + int(number) * UNITS_S[one], ""
+        elif one in DIGITS:
+            number += one
+        else:
+            return None
+    return None if number or not text else float(found_s)
+
+
+def _is_number(text: str) -> bool:
+    return text.isascii() and text.isdigit()
+
+
+def duration(text: str) -> float:
+    """Seconds; ValueError says what is wrong."""
+    found_s = seconds(text)
+    if found_s is None:
+        raise ValueError(f"{text!r} is no duration: write 90s, 5m or 1h30m")
+    return found_s
+
+
+def since(text: str) -> tuple[int, float]:
+    """An event's number, or how long ago: (number, seconds), of which the one that is not meant is 0."""
+    if _is_number(text):
+        return int(text), 0.0
+    ago_s = seconds(text)
+    if ago_s is None:
+        raise ValueError(f"{text!r} is neither an event's number nor a duration such as 10m")
+    return 0, ago_s
+
+
+# --- What a command is declared with. Both readers of command lines, the quick one and Click, go by these alone.
+
+
+class Parameter:
+    """An option, or without flags an argument, that a command gets as `name`. Arguments are required unless told.
+
+    convert: its value of the text; ValueError says what is wrong with that. choices: all that it may be, the first
+    is what an option has when it is not given. many: a tuple of them. switch: an option without a value.
+    completes: whose names a shell may offer (group, workload, key or cluster).
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *flags: str,
+        help: str = "",
+        metavar: str | None = None,
+        convert: Callable[[str], Any] = str,
+        choices: tuple[str, ...] = (),
+        default: Any = None,
+        many: bool = False,
+        required: bool | None = None,
+        switch: bool = False,
+        completes: str = "",
+    ) -> None:
+        self.name, self.flags, self.help, self.metavar = name, flags, help, metavar
+        self.convert, self.choices, self.completes = convert, choices, completes
+        self.many, self.switch, self.required = many, switch, not flags if required is None else required
+        self.default = () if many else choices[0] if choices and flags else False if switch else default
+
+
+class Command:
+    """A command: what it is called, what it takes, and where its function is (`module:name` in this package).
+
+    fixed: what the function gets besides. client: it also gets a Client. settings: its flags are the server's settings.
+    failure_code: what every error of it ends with, where that is not 1, and 2 for wrong usage. passes_on: the function
+    gets under this name what follows `--`, as it is written.
+    """
+
+    def __init__(
+        self,
+        path: str,
+        function: str,
+        *parameters: Parameter,
+        fixed: Mapping[str, str] | None = None,
+        client: bool = True,
+        settings: bool = False,
+        failure_code: int | None = None,
+        passes_on: str = "",
+    ) -> None:
+        self.path, self.function, self.fixed = tuple(path.split()), function, dict(fixed or {})
+        self.parameters = (*parameters, *CONNECTION) if client else parameters
+        self.client, self.settings, self.failure_code = client, settings, failure_code
+        self.passes_on = passes_on
+
+    def load(self) -> Callable[..., int | None]:
+        """The function; imported only now, for no command needs what the others do. It gives an exit code, or None."""
+        module, name = self.function.split(":")
+        # The plain import statement's own function: importlib would have to be loaded first.
+        function: Callable[..., int | None] = getattr(__import__(f"skep.cli.{module}", fromlist=[name]), name)
+        return function
+
+
+CONNECTION = (
+    Parameter("socket", "--socket", metavar="PATH", help="The server's socket. [env: SKEP_SOCKET]"),
+    Parameter("state_dir", "--state-dir", metavar="PATH", help="Where it lies. [env: SKEP_STATE_DIR]"),
+    Parameter("no_color", "--no-color", switch=True, help="No colours. [env: NO_COLOR]"),
+)
+
+
+# --- Every command, as a table.
 
 WAIT_S = 600.0
 """As long as a member may take to become healthy for the first time (semantics.md N27)."""
@@ -162,17 +282,17 @@ def _of_keys(kind: str, named: str, removal: str) -> tuple[Command, ...]:
         ("free", "freed", (name, WHY, *WAITS, PRINTS)),
         (removal, "removed", (name, CASCADE, IF_GENERATION, WHY, *WAITS, PRINTS)),
     )
-    return tuple(Command(f"{kind} {one}", f"keys:{does}", *has, fixed={"kind": kind}) for one, does, has in rows)
+    return tuple(Command(f"{kind} {one}", f"resources:{does}", *has, fixed={"kind": kind}) for one, does, has in rows)
 
 
 COMMANDS = (
-    Command("apply", "specs:apply", FILES, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, PRINTS),
-    Command("plan", "specs:plan", FILES, ADOPT, RESOLVE, PRINTS, failure_code=PLAN_FAILED),
-    Command("delete", "specs:delete", FILES, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, PRINTS),
+    Command("apply", "apply:apply", FILES, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, PRINTS),
+    Command("plan", "apply:plan", FILES, ADOPT, RESOLVE, PRINTS, failure_code=PLAN_FAILED),
+    Command("delete", "apply:delete", FILES, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, PRINTS),
     Command("status", "status:status", PRINTS_WIDE),
     Command(
         "wait",
-        "waiting:wait",
+        "wait:wait",
         Parameter("keys", metavar="KEY…", many=True, completes="key"),
         Parameter("gone", "--gone", switch=True, help="Wait until they are gone; what is not there is."),
         Parameter(
@@ -181,16 +301,16 @@ COMMANDS = (
     ),
     Command(
         "logs",
-        "events:logs",
+        "status:logs",
         Parameter("key", metavar="[KEY]", required=False, default="", completes="key"),
         FOLLOW,
         SINCE,
         PRINTS,
     ),
-    Command("events", "events:events", FOLLOW, SINCE, PRINTS),
+    Command("events", "status:events", FOLLOW, SINCE, PRINTS),
     Command(
         "group commit",
-        "specs:commit",
+        "apply:commit",
         FILE,
         PRETEND,
         ADOPT,
@@ -201,13 +321,15 @@ COMMANDS = (
         fixed={"kind": "group"},
     ),
     *_of_keys("group", "ID", "destroy"),
-    Command("workload submit", "submit:submit", *SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, PRINTS),
+    Command("workload submit", "apply:submit", *SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, PRINTS),
     *_of_keys("workload", "NAME", "rm"),
-    Command("cluster ls", "clusters:listed", PRINTS),
-    Command("cluster describe", "clusters:described", Parameter("name", metavar="NAME", completes="cluster"), PRINTS),
+    Command("cluster ls", "status:cluster_ls", PRINTS),
+    Command(
+        "cluster describe", "status:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), PRINTS
+    ),
     Command(
         "recover",
-        "clusters:recovered",
+        "status:recover",
         Parameter("name", metavar="CLUSTER", completes="cluster"),
         SURVIVOR,
         CONFIRMED,
@@ -251,15 +373,15 @@ COMMANDS = (
         client=False,
     ),
     Command("certs ls", "certs:listed", FOLDER, CHECK, PRINTS, client=False),
-    Command("config check", "config:check", FILES_IF_ANY, PRINTS_WIDE, client=False, settings=True),
+    Command("config check", "server:check", FILES_IF_ANY, PRINTS_WIDE, client=False, settings=True),
     Command("image", "status:image", Parameter("which", choices=("node", "example")), PRINTS),
-    Command("serve", "serve:serve", client=False, settings=True),
-    Command("systemd-unit", "systemd:systemd_unit", client=False, settings=True),
-    Command("down", "down:down", PRINTS, client=False, settings=True),
+    Command("serve", "server:serve", client=False, settings=True),
+    Command("systemd-unit", "server:systemd_unit", client=False, settings=True),
+    Command("down", "server:down", PRINTS, client=False, settings=True),
     Command("backup", "backup:back_up", FILE, STATE_DIR, PRINTS, client=False),
     Command("restore", "backup:restore", FILE, FORCE, STATE_DIR, PRINTS, client=False),
     Command("version", "status:version", PRINTS),
-    Command("completion", "completion:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
+    Command("completion", "click_reader:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
 )
 
 SECTIONS = {
@@ -271,3 +393,94 @@ SECTIONS = {
     "config": "Look at the settings.",
 }
 """What stands before a second word, and what its help says."""
+
+
+# --- The quick reader of command lines: for those that are written as most are. Anything else is Click's to read.
+#
+# Click alone takes longer to load than the whole of a command. tests/cli/test_readers.py holds that both read the same.
+
+
+class _UnusualError(Exception):
+    """It takes Click: for help, for an odd spelling, or to say what is wrong."""
+
+
+def read(arguments: list[str]) -> tuple[Command, dict[str, Any]] | None:
+    """The command and its values; None for what is not plainly right."""
+    command = _named(arguments)
+    if command is None or command.settings:
+        return None
+    try:
+        passed: dict[str, Any] = {command.passes_on: ()} if command.passes_on else {}
+        return command, {**_values(command.parameters, arguments[len(command.path) :]), **passed}
+    except (_UnusualError, ValueError):
+        return None
+
+
+def _named(arguments: list[str]) -> Command | None:
+    for size in (1, 2):
+        path = tuple(arguments[:size])
+        for command in COMMANDS:
+            if command.path == path:
+                return command
+    return None
+
+
+def _values(parameters: tuple[Parameter, ...], words: list[str]) -> dict[str, Any]:
+    given: dict[str, Any] = {one.name: one.default for one in parameters}
+    flags = {flag: one for one in parameters for flag in one.flags}
+    texts: list[str] = []
+    rest = iter(words)
+    for word in rest:
+        if word[:1] != "-" or word == "-":
+            texts.append(word)
+            continue
+        flag, attached = _apart(word)
+        option = _option(flags, flag)
+        if option.switch:
+            given[option.name] = _set(attached)
+            continue
+        value = _value(option, next(rest, "") if attached is None else attached)
+        given[option.name] = (*given[option.name], value) if option.many else value
+    _place([one for one in parameters if not one.flags], texts, given)
+    if any(one.required and given[one.name] in {None, ()} for one in parameters):
+        raise _UnusualError
+    return given
+
+
+def _apart(word: str) -> tuple[str, str | None]:
+    """The flag, and its value where that is written with it: `--file=x`, `-fx`."""
+    if word[:2] == "--":
+        flag, equals, value = word.partition("=")
+        return flag, value if equals else None
+    return word[:2], word[2:] or None
+
+
+def _set(attached: str | None) -> bool:
+    """A switch takes no value; several in one word are Click's to read."""
+    if attached is not None:
+        raise _UnusualError
+    return True
+
+
+def _option(flags: dict[str, Parameter], word: str) -> Parameter:
+    option = flags.get(word)
+    if option is None:
+        raise _UnusualError
+    return option
+
+
+def _value(parameter: Parameter, text: str) -> Any:
+    if not text or (text[0] == "-" and text != "-") or (parameter.choices and text not in parameter.choices):
+        raise _UnusualError
+    return parameter.convert(text)
+
+
+def _place(arguments: list[Parameter], texts: list[str], given: dict[str, Any]) -> None:
+    """Each argument its text, in order; one that takes many takes all that are left."""
+    for one in arguments:
+        if one.many:
+            given[one.name], texts = tuple(_value(one, text) for text in texts), []
+        elif texts:
+            given[one.name], texts = _value(one, texts[0]), texts[1:]
+    if texts:
+        raise _UnusualError

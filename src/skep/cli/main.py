@@ -6,16 +6,15 @@ import io
 import os
 import sys
 
-from skep.cli import quick
-from skep.cli.failures import Failure
-from skep.cli.output import drop_output, flush, printing
+from skep.cli import commands
+from skep.cli.output import Failure, drop_output, flush, printing
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Any
 
-    from skep.cli.parameter import Command
+    from skep.cli.commands import Command
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
@@ -42,7 +41,7 @@ def _open_what_is_closed() -> None:
 
 def _run(arguments: list[str]) -> int:
     try:
-        found = None if COMPLETES in os.environ else quick.read(arguments)
+        found = None if COMPLETES in os.environ else commands.read(arguments)
         return _run_unusual(arguments) if found is None else run(*found)
     except KeyboardInterrupt:
         return INTERRUPTED
@@ -60,12 +59,12 @@ def _run_unusual(arguments: list[str]) -> int:
     """With Click: help, completion, and what is wrong with the line."""
     import click  # noqa: PLC0415 - takes longer to load than all the rest
 
-    from skep.cli import clicked  # noqa: PLC0415
+    from skep.cli import click_reader  # noqa: PLC0415
 
     try:
         if COMPLETES in os.environ:
-            printing(lambda: clicked.complete(arguments))
-        return run(*printing(lambda: clicked.read(arguments)))
+            printing(lambda: click_reader.complete(arguments))
+        return run(*printing(lambda: click_reader.read(arguments)))
     except click.exceptions.Exit as error:
         return error.exit_code
     except click.ClickException as error:
@@ -95,8 +94,7 @@ def _code(command: Command, act: Callable[[], int | None]) -> int:
 def _call(command: Command, values: dict[str, Any]) -> int | None:
     if not command.client:
         return command.load()(**command.fixed, **values)
-    from skep.cli.client import Client  # noqa: PLC0415 - not for the commands without a server
-    from skep.cli.place import socket_path  # noqa: PLC0415
+    from skep.cli.client import Client, socket_path  # noqa: PLC0415 - only clients of the server need it
 
     socket, folder, no_color = (values.pop(name) for name in ("socket", "state_dir", "no_color"))
     if no_color:

@@ -1,4 +1,4 @@
-"""Printing: tables for people, JSON and YAML for programs."""
+"""Tables, JSON, YAML, errors."""
 
 from __future__ import annotations
 
@@ -6,14 +6,51 @@ import os
 import sys
 import time
 
-from skep.cli.failures import Failure
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
     from typing import Any, TypeVar
 
     Given = TypeVar("Given")
+
+
+# --- Errors with a text for the user and an exit code for scripts.
+
+
+class Failure(Exception):  # noqa: N818 - it is told to people, in a sentence
+    """Printed to stderr as `skep: …`; exits 1 unless the command says otherwise."""
+
+    def show(self) -> None:
+        """Control characters stay out of the terminal, whoever worded the message."""
+        text = "".join(one if one.isprintable() or one == "\n" else " " for one in str(self))
+        sys.stderr.write(f"skep: {text}\n")
+
+
+class NoServer(Failure):
+    """Nobody listens on the socket."""
+
+
+class BrokenOff(Failure):
+    """The connection ended before the answer did, as when the server is killed; what was asked for may be done."""
+
+
+class Refusal(Failure):
+    """The server answered with an error. `status` is HTTP's, `faults` how many things are wrong with what was sent."""
+
+    def __init__(self, status: int, body: Mapping[str, Any]) -> None:
+        self.status, self.faults = status, len(body.get("faults") or ())
+        super().__init__(_text(body))
+
+
+def _text(body: Mapping[str, Any]) -> str:
+    faults = body.get("faults") or ()
+    text = str(body.get("error", "the server gave no reason"))
+    if len(faults) < 2:
+        return text
+    return f"{len(faults)} faults, nothing was changed:\n{text}"
+
+
+# --- Printing: tables for people, JSON and YAML for programs.
 
 COLOURS = {
     "Ready": 32,
@@ -186,8 +223,6 @@ def is_utf8() -> bool:
 def emit(data: Any, form: str, text: Callable[[], Sequence[str]]) -> None:
     """Print `data` as JSON or YAML, or the lines of `text` for a table."""
     if form in {"json", "yaml"}:
-        from skep.cli.documents import json_lines, yaml_lines  # noqa: PLC0415
-
         say(*(json_lines(data, ascii_only=not is_utf8()) if form == "json" else yaml_lines(data)))
     else:
         say(*text())
@@ -265,3 +300,134 @@ def plain(text: str) -> str:
     """One line without control characters, for engines and plugins word messages as they like."""
     shown = "".join(one if one.isprintable() else " " for one in text)
     return " ".join(shown.split())
+
+
+# --- JSON and YAML for programs that read what is printed; the libraries for them take longer to load than a command.
+
+ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f"}
+"""What both know under these names."""
+
+PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./ :@,+=()")
+WORDS = frozenset({"true", "false", "null", "yes", "no", "on", "off", "y", "n"})
+"""What is no text in YAML, be it 1.1 or 1.2."""
+
+KEY_CHARACTERS_MAX = 500
+"""YAML looks no further than 1,024 for the colon behind a key; escapes take up to ten."""
+
+
+def json_lines(value: Any, *, ascii_only: bool = False) -> list[str]:
+    """What json.dumps gives with an indent of 2, line by line. `ascii_only`: other characters as `\\u00e9`."""
+    lines = _json_lines(value)
+    return [_in_ascii(line) for line in lines] if ascii_only else lines
+
+
+def _in_ascii(line: str) -> str:
+    """JSON has no other characters outside its texts; those beyond 16 bits are two of them there."""
+    return "".join(one if one <= "~" else _units(one) for one in line)
+
+
+def _units(one: str) -> str:
+    raw = one.encode("utf-16-be", "surrogatepass").hex()
+    return "".join(f"\\u{raw[at : at + 4]}" for at in range(0, len(raw), 4))
+
+
+def _json_lines(value: Any) -> list[str]:
+    if isinstance(value, dict) and value:
+        return _enclosed("{", [_headed(f"{_json_text(key)}: ", _json_lines(one)) for key, one in value.items()], "}")
+    if isinstance(value, list | tuple) and value:
+        return _enclosed("[", [_json_lines(one) for one in value], "]")
+    return [_scalar(value, _json_text, _json_float)]
+
+
+def _enclosed(begin: str, parts: list[list[str]], end: str) -> list[str]:
+    for part in parts[:-1]:
+        part[-1] += ","
+    return [begin, *(f"  {line}" for part in parts for line in part), end]
+
+
+def yaml_lines(value: Any) -> list[str]:
+    """The same in YAML's block style, line by line; texts are quoted where they might be taken for something else."""
+    if isinstance(value, dict) and value:
+        return [line for key, one in value.items() for line in _yaml_entry(_yaml_text(key), one)]
+    if isinstance(value, list | tuple) and value:
+        return [line for one in value for line in _hung("- ", yaml_lines(one))]
+    return [_scalar(value, _yaml_text, _yaml_float)]
+
+
+def _yaml_entry(key: str, value: Any) -> list[str]:
+    lines = yaml_lines(value)
+    if len(key) > KEY_CHARACTERS_MAX:
+        return [f"? {key}", *_hung(": ", lines)]
+    if isinstance(value, dict) and value:
+        return [f"{key}:", *(f"  {line}" for line in lines)]
+    return [f"{key}:", *lines] if isinstance(value, list | tuple) and value else [f"{key}: {lines[0]}"]
+
+
+def _headed(head: str, lines: Sequence[str]) -> list[str]:
+    return [head + lines[0], *lines[1:]]
+
+
+def _hung(head: str, lines: Sequence[str]) -> list[str]:
+    return [head + lines[0], *(f"  {line}" for line in lines[1:])]
+
+
+def _scalar(value: Any, text: Callable[[str], str], number: Callable[[float], str]) -> str:
+    if isinstance(value, str):
+        return text(value)
+    if value is None or isinstance(value, bool):
+        return "null" if value is None else "true" if value else "false"
+    if isinstance(value, float):
+        return number(value)
+    return ("{}" if isinstance(value, dict) else "[]") if isinstance(value, dict | list | tuple) else str(value)
+
+
+def _json_float(value: float) -> str:
+    return {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}.get(repr(value)) or repr(value)
+
+
+def _yaml_float(value: float) -> str:
+    """For YAML 1.1, 1e-05 is a text: it wants a point."""
+    text = repr(value)
+    pointed = text if "." in text else text.replace("e", ".0e")
+    return {"nan": ".nan", "inf": ".inf", "-inf": "-.inf"}.get(text) or pointed
+
+
+def _json_text(text: str) -> str:
+    return f'"{"".join(map(_json_character, text))}"'
+
+
+def _json_character(one: str) -> str:
+    return ESCAPES.get(one) or (one if one >= " " else f"\\u{ord(one):04x}")
+
+
+def _yaml_text(text: str) -> str:
+    is_plain = text[:1].isalpha() and PLAIN.issuperset(text) and ": " not in text and text[-1] not in " :"
+    return text if is_plain and text.lower() not in WORDS else f'"{"".join(map(_yaml_character, text))}"'
+
+
+def _yaml_character(one: str) -> str:
+    if one in ESCAPES or one.isprintable():
+        return ESCAPES.get(one, one)
+    return f"\\U{ord(one):08x}"
+
+
+# --- What the server's own code raises, for the commands that call it.
+
+
+class ServerErrors:
+    """Context manager that turns a SkepError into a Failure. A class, because contextlib is slow to import."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, Exception) and (texts := texts_of(error)) is not None:
+            raise Failure("\n".join(texts)) from error
+
+
+def texts_of(error: BaseException) -> list[str] | None:
+    """The words of SkepErrors, also of a group that holds nothing else. By name: no client imports their class."""
+    if isinstance(error, BaseExceptionGroup):
+        parts = [texts_of(one) for one in error.exceptions]
+        return None if None in parts else [text for part in parts for text in part or ()]
+    return [str(error)] if "SkepError" in {kind.__name__ for kind in type(error).__mro__} else None

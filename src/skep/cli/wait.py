@@ -1,22 +1,173 @@
-"""`--wait`: poll until every named key is as wanted, or gone (semantics.md W50, W54)."""
+"""--wait and its progress."""
 
 from __future__ import annotations
 
 import math
+import os
+import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from itertools import takewhile
+from typing import TYPE_CHECKING, Any, Protocol
 
 from skep.cli.client import Client
-from skep.cli.failures import BrokenOff, Failure, NoServer
-from skep.cli.output import age
-from skep.cli.progress import Line, Progress, open_progress
-from skep.cli.rivals import Rivals
-from skep.cli.state import state_of
+from skep.cli.http import quoted, read_json
+from skep.cli.output import BrokenOff, Failure, NoServer, Refusal, Table, age, moment, plain
+from skep.cli.resources import key_named, whole_key
+from skep.cli.tables import state_of
 
 if TYPE_CHECKING:
-    from skep.cli.state import View
+    from skep.cli.tables import View
+
+    Revision = Mapping[str, Any]
+
+
+# --- What `--wait` shows on stderr: a live table on a terminal, else a line for each change.
+
+
+@dataclass(frozen=True, slots=True)
+class Line:
+    """One key on its way."""
+
+    key: str
+    ready: str
+    word: str
+    detail: str
+    done: bool = False
+    failed: bool = False
+
+    @property
+    def text(self) -> str:
+        return f"{self.ready} {self.word}" + (f": {self.detail}" if self.detail else "")
+
+
+class Progress(Protocol):
+    """Where the wait shows how far things are."""
+
+    def show(self, lines: Sequence[Line]) -> None: ...
+    def say(self, text: str) -> None:
+        """Something that concerns no key; repeated, it is said once."""
+
+
+class PlainProgress:
+    """A line whenever a key's state changed, with the seconds since the start."""
+
+    def __init__(self) -> None:
+        self._began_s = time.monotonic()
+        self._shown: dict[str, str] = {}
+
+    def show(self, lines: Sequence[Line]) -> None:
+        self._shown.pop("", None)
+        for line in lines:
+            self._tell(line.key, f"{line.key} {line.text}")
+
+    def say(self, text: str) -> None:
+        self._tell("", text)
+
+    def _tell(self, subject: str, text: str) -> None:
+        if self._shown.get(subject) != text:
+            self._shown[subject] = text
+            print(f"{time.monotonic() - self._began_s:5.1f}s {text}", file=sys.stderr, flush=True)
+
+
+class LiveProgress:
+    """A table that is drawn anew in place; `draw` takes its text."""
+
+    def __init__(self, draw: Callable[[str], None]) -> None:
+        self._began_s = time.monotonic()
+        self._draw = draw
+
+    def show(self, lines: Sequence[Line]) -> None:
+        rows = tuple((line.key, line.ready, line.word, line.detail) for line in lines)
+        table = Table(("KEY", "READY", "STATE", "DETAIL"), rows)
+        self._draw("\n".join([*table.lines(), f"{time.monotonic() - self._began_s:.0f} s"]))
+
+    def say(self, text: str) -> None:
+        self._draw(text)
+
+
+@contextmanager
+def open_progress() -> Iterator[Progress]:
+    """The way of showing that standard error is good for."""
+    if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
+        yield PlainProgress()
+        return
+    from rich.console import Console  # noqa: PLC0415 - costs 100 ms, and only a terminal needs it
+    from rich.live import Live  # noqa: PLC0415
+    from rich.text import Text  # noqa: PLC0415
+
+    with Live(console=Console(stderr=True), auto_refresh=False) as live:
+        yield LiveProgress(lambda text: live.update(Text(text, no_wrap=True, overflow="ellipsis"), refresh=True))
+
+
+# --- Whether another change took the place of what a command waits for, and whose it was.
+
+
+class Rivals:
+    """Reads the history of a key once for each newer generation."""
+
+    def __init__(self, client: Client) -> None:
+        self._client = client
+        self._known: dict[str, tuple[int, str]] = {}
+
+    def of(self, view: View, generation: int, *, count: bool, gone: bool) -> str:
+        """As `rival`; nothing while no server answers."""
+        key, newest = view["key"], view["generation"]
+        if newest <= generation:
+            return ""
+        if self._known.get(key, (0, ""))[0] != newest:
+            try:
+                history = self._client.get(f"/v1/{view['kind']}s/{quoted(view['name'])}/history")
+            except (Refusal, NoServer, BrokenOff):  # gone by now, or the server is: the next look tells
+                return ""
+            self._known[key] = newest, rival(history, generation, count=count, gone=gone)
+        return self._known[key][1]
+
+
+def rival(history: Sequence[Revision], generation: int, *, count: bool = False, gone: bool = False) -> str:
+    """Which newer generation took the place of this one, who made it, when and why; empty where none did.
+
+    history: newest first. count: only the number of members was asked for. gone: the key was to be removed. The same
+    spec once more replaces nothing. Another count replaces an apply, but for a release that left the count alone and
+    still has replicas. A rollback by skep itself is reported elsewhere.
+    """
+    newer = [revision for revision in history if revision["generation"] > generation]
+    if not newer or newer[0]["automatic"]:
+        return ""
+    # Of a generation that is not kept, the one before it has the template (semantics.md W48).
+    own = next((revision for revision in history if revision["generation"] <= generation), None)
+    if own is not None and not gone and _result(newer[0], False) == _result(own, False):
+        count = count or not _is_release(history, own) or not any(_asked(newer[0], True).values())
+    wanted = (gone, None if gone or own is None else _asked(own, count))
+    if _result(newer[0], count) == wanted:
+        return ""
+    *_, found = takewhile(lambda revision: _result(revision, count) == _result(newer[0], count), newer)
+    what = "removed" if found["removed"] else "applied again" if gone else "replaced"
+    why = f": {plain(found['why'])}" if found["why"] else ""
+    return f"{what} by generation {found['generation']} of {found['who']}, {moment(found['whenSeconds'])}{why}"
+
+
+def _is_release(history: Sequence[Revision], own: Revision) -> bool:
+    """Whether the revision kept the count of the one before it. Assumed where that one is forgotten."""
+    before = next((revision for revision in history if revision["generation"] < own["generation"]), None)
+    return bool(own["generation"] > 1) if before is None else _result(before, True) == _result(own, True)
+
+
+def _result(revision: Revision, count: bool) -> tuple[bool, object]:
+    return revision["removed"], None if revision["removed"] else _asked(revision, count)
+
+
+def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
+    """The number of members that it asks for, or all else of it."""
+    spec = read_json(revision["spec"].encode())
+    place = spec if "Name" in spec else spec["Properties"]["Allocation"]
+    counts = {name: place.pop(name) for name in ("Count", "Size", "LogicalIDs") if name in place}
+    return counts if count else spec
+
+
+# --- `--wait`: poll until every named key is as wanted, or gone (semantics.md W50, W54).
 
 POLL_S = 0.3
 """Quick enough to seem live; what was not looked at for a second is looked at."""
@@ -144,3 +295,32 @@ def views_of(client: Client) -> dict[str, View]:
 
 def _complaint(lines: Sequence[Line], what: str) -> str:
     return "\n".join(f"{line.key} {what}: {line.text}" for line in lines)
+
+
+# --- `wait`: until what is named is as wanted, whoever changed it.
+
+
+def wait(client: Client, keys: tuple[str, ...], gone: bool, timeout_s: float) -> None:
+    """Wait until all is as wanted.
+
+    Groups and workloads that are being removed are waited for until they are gone. A KEY is group/ID or
+    workload/NAME, or the name alone where it can't mean two. Exits 0 only when all are as wanted or gone; else 1, with
+    what is in the way.
+
+    \b
+    Examples:
+      skep wait workload/web
+      skep wait managers workers web --timeout 5m
+      skep wait workload/old --gone
+    """
+    wait_for(client, _goals(first_views(client, timeout_s), keys, gone), timeout_s)
+
+
+def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list[Goal]:
+    named = list(dict.fromkeys(whole_key(key) if "/" in key else key_named(views.values(), key) or key for key in keys))
+    if gone:
+        return [Goal(key, 0, gone=True) for key in named]
+    missing = [key for key in named if key not in views]
+    if missing:
+        raise Failure(f"there is no {', no '.join(missing)}; to wait until a removal is over, add --gone")
+    return [Goal(key, views[key]["generation"], gone=views[key]["removed"]) for key in named]

@@ -1,1 +1,1 @@
-"""What things are: frozen data without I/O. May import nothing of skep but itself."""
+"""Frozen data types without I/O."""

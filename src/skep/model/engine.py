@@ -1,9 +1,12 @@
-"""What a Docker Engine tells and takes, as far as skep looks at it. Field names follow the Engine API."""
+"""Docker Engine objects: container, service, task, node, cluster."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from skep.model.json import JsonObject
+
+# --- What a Docker Engine tells and takes, as far as skep looks at it. Field names follow the Engine API.
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,3 +205,128 @@ class EngineEvent:
     action: str
     id: str
     attributes: Mapping[str, str]
+
+
+# --- Clusters that the settings name: where they are reached, and what their engines turned out to be.
+
+
+class ClusterKind(StrEnum):
+    """What an endpoint, or all endpoints of a cluster, are."""
+
+    UNKNOWN = "unknown"
+    """Nobody has answered yet."""
+    ENGINE = "engine"
+    SWARM = "swarm"
+    """Managers of one Swarm in Swarm mode."""
+    WORKER = "worker"
+    """A worker of a Swarm: it takes no services, and its containers are the Swarm's."""
+    CLASSIC = "classic"
+    """A classic Swarm manager (semantics.md 5.4)."""
+    MIXED = "mixed"
+    """Endpoints that don't belong together: engines and a Swarm, or managers of different Swarms."""
+
+
+@dataclass(frozen=True, slots=True)
+class StaticCluster:
+    """A cluster of the settings. `endpoints` are URLs that `Engines` knows the way to, TLS files and all."""
+
+    name: str
+    endpoints: tuple[str, ...]
+
+    def __str__(self) -> str:
+        return f"{self.name}={','.join(self.endpoints)}"
+
+
+@dataclass(frozen=True, slots=True)
+class TlsFiles:
+    """Paths of the PEM files that a connection takes.
+
+    ca: who may have signed the engine's certificate; empty for those that this host trusts. cert and key: the client's
+    own; both empty for none. verify: False only where docker's own client was told not to look at the engine's
+    certificate.
+    """
+
+    ca: str = ""
+    cert: str = ""
+    key: str = ""
+    verify: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class EngineState:
+    """What is known of one endpoint of a cluster.
+
+    `source` is its name within the cluster, unique there, the same after a restart, and what members carry as their
+    source: the host of the URL where that is unique, else the URL. `answers`: the last call got through; `lost` is
+    semantics.md W35. `error` is why it does not answer, in words. `heard`: it has answered since this process began.
+    `nodes`: of a classic Swarm manager, the engines behind it, and whether it reaches them.
+    """
+
+    source: str
+    endpoint: str
+    kind: ClusterKind = ClusterKind.UNKNOWN
+    answers: bool = False
+    heard: bool = False
+    lost: bool = False
+    error: str = ""
+    id: str = ""
+    cluster_id: str = ""
+    hostname: str = ""
+    version: str = ""
+    api_version: str = ""
+    operating_system: str = ""
+    os_type: str = ""
+    architecture: str = ""
+    labels: tuple[tuple[str, str], ...] = field(default=())
+    nodes: tuple[tuple[str, bool], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSight:
+    """A cluster of the settings as it is known now. `partitioned` is semantics.md W36."""
+
+    name: str
+    kind: ClusterKind
+    engines: tuple[EngineState, ...]
+    partitioned: bool = False
+
+
+# --- Platforms: what an image is made for, and which hosts run it. Written as images write them: `linux/amd64`.
+#
+# Kernels have names of their own for an architecture, and with them GET /info and the nodes of a Swarm.
+
+ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386", "i386": "386"}
+"""What kernels say, in the words of images. The usual one of several comes first."""
+
+_ALSO_ON = {"arm": ("armv7l", "armv6l", "armv8l", "arm64"), "386": ("i686", "i386", "amd64")}
+"""Architectures whose images run on more than one: a Swarm compares names, and knows only those of amd64 and arm64."""
+
+UNKNOWN_PLATFORM = "unknown"
+"""The platform of what is no image, such as where it was built from."""
+
+
+def architecture(name: str) -> str:
+    """By the name that images have for it."""
+    return ARCHITECTURES.get(name.lower(), name.lower())
+
+
+def platform(os_type: str, architecture: str) -> str:
+    """Both in one word; empty where either is not known."""
+    known = os_type not in ("", UNKNOWN_PLATFORM) and architecture not in ("", UNKNOWN_PLATFORM)
+    return f"{os_type}/{architecture}".lower() if known else ""
+
+
+def hosts_for(platforms: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Operating system and architecture of all that run an image for these."""
+    for one in platforms:
+        os_type, _, made_for = one.partition("/")
+        for name in _ALSO_ON.get(made_for, (made_for,)):
+            yield os_type, name
+
+
+def runs_on(platforms: Collection[str], os_type: str, kernel: str) -> bool:
+    """Whether a host does. Where nobody knows what an image is made for, or what the host is, it may."""
+    if not platforms or not os_type or not kernel:
+        return True
+    here = os_type.lower(), architecture(kernel)
+    return any((os, architecture(name)) == here for os, name in hosts_for(platforms))

@@ -1,15 +1,63 @@
-"""What was seen, what was asked of the planner, and what has to be remembered."""
+"""Desired state, observed members, ledger and record (split in two when it grows)."""
 
 import math
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.ended import Ended
 from skep.model.plan import ActionKind, NoteKind, Reason
-from skep.model.progress import Progress
-from skep.model.setbacks import Setbacks
 from skep.model.spec import Key
+
+# --- What is remembered of members that have ended, so that each end is news once.
+
+
+@dataclass(frozen=True, slots=True)
+class Ended:
+    """What had ended on a source at the last look (semantics.md W30, W47): nothing of it is news any more.
+
+    `members`: what their IDs begin with. `heard` is false until the source was listed in this generation: what it shows
+    first ended before that began, for all that anybody knows. EVERYTHING stands for sources that are not named here.
+    """
+
+    source: str
+    members: tuple[str, ...] = ()
+    heard: bool = True
+
+
+# --- What is remembered of how a roll comes on.
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """How close a generation has come to what it asks for, and when it last came closer, on the planner's clock (W46).
+
+    The most that were `updated` and `available`, and the fewest `outdated`. `complete`: it was there once, and what
+    befalls it later is no matter of its roll. `to_replace`: how many were outdated when it began; where numbered
+    members are to follow another template than the last that all followed, also those that were missing, and all that
+    are wanted where neither was.
+    """
+
+    generation: int
+    updated: int
+    outdated: int
+    available: int
+    since_s: float
+    complete: bool = False
+    to_replace: int = 0
+
+
+# --- What is remembered of a source on which members of a key failed.
+
+
+@dataclass(frozen=True, slots=True)
+class Setbacks:
+    """When the last of them failed there (semantics.md W34): five at most, oldest first, on the planner's clock."""
+
+    source: str
+    at_s: tuple[float, ...]
+
+
+# --- What was seen, what was asked of the planner, and what has to be remembered.
 
 EVERYTHING = "every source"
 """In `Observed.silent`: nothing at all is known. No engine has a name with a space."""
@@ -414,3 +462,29 @@ class Event:
     key: str
     reason: str
     message: str
+
+
+# --- What a workload has that does not say so itself.
+
+
+@dataclass(frozen=True, slots=True)
+class Adopted:
+    """A container that has no labels of ours and is a workload's all the same (semantics.md W20).
+
+    `source` is where it was found, `slot` the number that it bears. `uid` is the life of the workload's name that
+    adopted it, and `fingerprint` the template that it was found to match.
+    """
+
+    id: str
+    source: str
+    slot: str
+    uid: str
+    fingerprint: str
+
+
+@dataclass(frozen=True, slots=True)
+class AdoptedContainers:
+    """All that a workload has adopted and not removed yet."""
+
+    key: Key
+    containers: tuple[Adopted, ...] = ()

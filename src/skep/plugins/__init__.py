@@ -1,1 +1,1 @@
-"""Instance and flavor plugins. May import model, ports and specs; they know no concrete adapter."""
+"""Instance plugins, which create machines, and flavors, which configure them."""

@@ -1,12 +1,11 @@
-"""Instance plugin `file`: a machine is a file that tells what was asked for, and nothing runs (infrakit-compat.md 5.2).
-
-For looking at what a group would make, and for programs that make machines out of such files.
-"""
+"""Instance plugin `file`."""
 
 import asyncio
+import ctypes
 import os
 import re
 import stat
+import struct
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
@@ -14,15 +13,195 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
 
+import msgspec
 import structlog
 
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import RawJson
-from skep.model.machine import InstanceDescription, InstanceSpec
+from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.file_layout import decoded, encoded, kept
-from skep.plugins.folder_watch import FolderWatch
-from skep.plugins.request import REQUEST_TAG, numbered_name
+from skep.plugins.registry import REQUEST_TAG, numbered_name
+from skep.specs.go_json import go_escape, go_string
+from skep.specs.json_reader import read_json
+from skep.specs.schema import Properties, RawProperties, read
+
+# --- A machine of the plugin `file` as text, byte for byte as InfraKit writes it (infrakit-compat.md 5.2), and back.
+
+_HTML = re.compile("[<>&\u2028\u2029]")
+
+_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
+_STEP = "  "
+_DEEPER = ("\n  ", "\n    ", "\n      ")
+"""Line breaks with Go's prefix, and what stands before the closing brace of each level."""
+
+
+class _Kept(Properties):
+    """Whatever was written: it means nothing to this plugin, and is kept for who reads the file."""
+
+    properties: RawProperties = "null"
+
+
+class _File(msgspec.Struct):
+    """What a description is made of; all else in the file is passed over."""
+
+    tags: dict[str, str] | None = msgspec.field(name="Tags", default=None)
+    logical_id: str | None = msgspec.field(name="LogicalID", default=None)
+
+
+def kept(properties: RawJson) -> str:
+    """The properties as they go into the file: spelled as written, white space left out. InvalidError for no JSON.
+
+    A key may be there twice, as in Go (infrakit-compat.md 1.3): specs in which one is are refused before they get here.
+    """
+    if faults := read_json(properties.decode(errors="surrogateescape")).faults:
+        raise InvalidError([replace(fault, line=0) for fault in faults])  # what ends too soon could pass below
+    return read(RawJson(b'{"Properties":' + properties + b"}"), _Kept, lenient=True).properties
+
+
+def encoded(name: str, spec: InstanceSpec, properties: str) -> str:
+    """What Go's `json.MarshalIndent(v, "  ", "  ")` prints of ID, LogicalID, Tags and Spec."""
+    logical_id = "null" if spec.logical_id is None else go_string(spec.logical_id)
+    inner = {
+        "Properties": _laid_out(properties, _DEEPER[2]),
+        "Tags": _tags(spec.tags, _DEEPER[2]),
+        "Init": go_string(spec.init),
+        "LogicalID": logical_id,
+        "Attachments": _attachments(spec.attachments, _DEEPER[2]),
+    }
+    outer = {
+        "ID": go_string(name),
+        "LogicalID": logical_id,
+        "Tags": _tags(spec.tags, _DEEPER[1]),
+        "Spec": _object(inner, _DEEPER[1]),
+    }
+    return _object(outer, _DEEPER[0])
+
+
+def decoded(text: bytes) -> tuple[Mapping[str, str], str | None]:
+    """Tags and logical ID; ValueError for what is no machine."""
+    try:
+        file = msgspec.json.decode(text, type=_File)
+    except msgspec.DecodeError as error:
+        raise ValueError(str(error)) from error
+    return file.tags or {}, file.logical_id
+
+
+def _object(fields: Mapping[str, str], newline: str) -> str:
+    return _wrapped("{", [f'"{name}": {value}' for name, value in fields.items()], "}", newline)
+
+
+def _wrapped(opening: str, parts: Sequence[str], closing: str, newline: str) -> str:
+    inner = newline + _STEP
+    return f"{opening}{inner}{f',{inner}'.join(parts)}{newline}{closing}"
+
+
+def _tags(tags: Mapping[str, str], newline: str) -> str:
+    """In byte order of their names; null for none, as Go writes a map that was never made."""
+    names = sorted(tags, key=lambda name: name.encode(errors="replace"))
+    return _object({go_string(name)[1:-1]: go_string(tags[name]) for name in names}, newline) if tags else "null"
+
+
+def _attachments(attachments: tuple[Attachment, ...], newline: str) -> str:
+    items = [_object({"ID": go_string(a.id), "Type": go_string(a.type)}, newline + _STEP) for a in attachments]
+    return _wrapped("[", items, "]", newline) if attachments else "null"
+
+
+@lru_cache(maxsize=256)
+def _laid_out(text: str, newline: str) -> str:
+    """JSON that somebody wrote, over several lines; empty objects and lists stay on one."""
+    parts: list[str] = []
+    opened = False
+    for token in _TOKEN.findall(_HTML.sub(go_escape, text)):
+        if token in "}]":
+            newline = newline[: -len(_STEP)]
+            parts.append(token if opened else newline + token)
+            opened = False
+            continue
+        if opened:
+            parts.append(newline)
+        opened = token in "{["
+        if opened:
+            newline += _STEP
+        parts.append({",": f",{newline}", ":": ": "}.get(token, token))
+    return "".join(parts)
+
+
+# --- What happens in a folder, as the kernel tells it (inotify): nothing runs while nothing happens.
+
+_CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _DELETE = 0x8, 0x40, 0x80, 0x200
+_DELETE_SELF, _MOVE_SELF, _OVERFLOW, _IGNORED = 0x400, 0x800, 0x4000, 0x8000
+_WATCHED = _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _DELETE | _DELETE_SELF | _MOVE_SELF
+_OVER = _DELETE_SELF | _MOVE_SELF | _IGNORED
+"""The folder itself is gone."""
+
+_HEADER = struct.Struct("iIII")
+_READ_BYTES = 64 * 1024
+"""Some thousand events at once: who makes many files is told of them together."""
+
+
+class FolderWatch:
+    """Watches from its making on. A context; UnavailableError where the folder can't be watched."""
+
+    def __init__(self, folder: Path) -> None:
+        libc = ctypes.CDLL(None, use_errno=True)
+        if not hasattr(libc, "inotify_init1"):
+            raise UnavailableError(f"changes of {folder} can't be watched: this system has no inotify")
+        self._fd: int = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
+        if self._fd < 0 or libc.inotify_add_watch(self._fd, os.fsencode(folder), _WATCHED) < 0:
+            error = os.strerror(ctypes.get_errno())
+            self.close()
+            raise UnavailableError(f"changes of {folder} can't be watched: {error}")
+
+    def __enter__(self) -> "FolderWatch":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        if self._fd >= 0:
+            os.close(self._fd)
+        self._fd = -1
+
+    async def changes(self) -> AsyncIterator[frozenset[str]]:
+        """Names of files that were written, came or went; none when any may have. Ends with the folder."""
+        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self._fd, readable.set)
+        try:
+            while True:
+                await readable.wait()
+                readable.clear()
+                mask, names = _read(self._fd)
+                if names or mask & (_OVER | _OVERFLOW):
+                    yield frozenset() if mask & (_OVER | _OVERFLOW) else names
+                if mask & _OVER:
+                    return
+        finally:
+            loop.remove_reader(self._fd)
+
+
+def _read(fd: int) -> tuple[int, frozenset[str]]:
+    """All masks together, and all names; nothing where nothing is waiting."""
+    try:
+        data = os.read(fd, _READ_BYTES)
+    except BlockingIOError:
+        return 0, frozenset()
+    together, names, at = 0, set(), 0
+    while at < len(data):
+        _, mask, _, length = _HEADER.unpack_from(data, at)
+        at += _HEADER.size
+        name = os.fsdecode(data[at : at + length].rstrip(b"\0"))
+        at += length
+        together |= mask
+        if name:
+            names.add(name)
+    return together, frozenset(names)
+
+
+# --- Instance plugin `file`: a machine is a file that tells what was asked for, and nothing runs (infrakit-compat.md
+# 5.2).
+#
+# For looking at what a group would make, and for programs that make machines out of such files.
 
 log = structlog.get_logger()
 

@@ -1,11 +1,17 @@
-"""Plugins by the name that a spec gives them."""
+"""Plugins by name."""
 
-from collections.abc import Callable, Mapping
+import hashlib
+import secrets
+from collections.abc import Callable, Mapping, Sequence
 
 import structlog
 
-from skep.model.errors import NotFoundError
+from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
+from skep.model.json import RawJson
+from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.ports import FlavorPlugin, InstancePlugin, Plugins
+
+# --- Plugins by the name that a spec gives them.
 
 log = structlog.get_logger()
 
@@ -67,3 +73,39 @@ def _short(name: str, kind: str) -> str:
 def _missing(name: str, kind: str, plugins: Mapping[str, object]) -> NotFoundError:
     known = ", ".join(f"{kind}-{other}" for other in sorted(plugins)) or "none"
     return NotFoundError(f"there is no {kind} plugin {name!r}; there are: {known}")
+
+
+# --- Stands in for an instance plugin that can't work here, and says why wherever it is named.
+
+
+class RefusedInstances:
+    """An InstancePlugin that makes no machines. It has none either, unless they are `out_of_sight`."""
+
+    def __init__(self, why: str, *, out_of_sight: bool = False) -> None:
+        self._why, self._out_of_sight = why, out_of_sight
+
+    async def validate(self, properties: RawJson) -> None:
+        raise InvalidError([Fault(self._why)])
+
+    async def provision(self, spec: InstanceSpec) -> str:
+        raise RejectedError(self._why)
+
+    async def destroy(self, instance: str) -> None:
+        raise RejectedError(self._why)
+
+    async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
+        if self._out_of_sight:
+            raise UnavailableError(self._why)
+        return ()
+
+
+# --- The request that a creation carries: asked for again with the same one, the same machine is meant (ports.py).
+
+REQUEST_TAG = "skep.request"
+
+
+def numbered_name(prefix: str, request: str) -> str:
+    """`PREFIX-` and 63 bits: those of the request, so that asking again finds the same machine, or random ones."""
+    digest = hashlib.sha256(request.encode()).digest()
+    number = int.from_bytes(digest[:8], "big") >> 1 if request else secrets.randbits(63)
+    return f"{prefix}-{number}"

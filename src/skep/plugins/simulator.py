@@ -21,9 +21,10 @@ from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.request import REQUEST_TAG
+from skep.plugins.registry import REQUEST_TAG
 from skep.ports import Clock
-from skep.specs.properties import Duration, Properties, read
+from skep.specs.fields import Duration
+from skep.specs.schema import Properties, read
 
 GROUP_TAG = "infrakit.group"
 

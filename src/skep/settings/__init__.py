@@ -1,8 +1,7 @@
 """Flags, environment, file and defaults to one frozen `Settings`. Standard library only: the CLI imports it."""
 
 from skep.settings.load import default_state_dir, load
-from skep.settings.page import documentation
-from skep.settings.table import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings
+from skep.settings.table import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, documentation
 
 __all__ = [
     "SETTINGS",

@@ -1,1 +1,1 @@
-"""What people write: JSON and YAML to the model, every fault at once with its place. May import model only."""
+"""Reads JSON and YAML files into specs, and reports every error with its place."""

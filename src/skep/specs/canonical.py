@@ -22,10 +22,9 @@ from skep.model.spec import (
     WorkloadSpec,
 )
 from skep.specs.devices import PERMISSIONS
-from skep.specs.json_text import read_json
-from skep.specs.source import spec_of
-from skep.specs.updating import PROGRESS_DEADLINE_S
-from skep.specs.workload import FILE_MODE, NANO, RESTART_WINDOW_S
+from skep.specs.json_reader import read_json
+from skep.specs.parse import spec_of
+from skep.specs.workload import FILE_MODE, NANO, PROGRESS_DEADLINE_S, RESTART_WINDOW_S
 
 
 def to_json(spec: Spec) -> bytes:

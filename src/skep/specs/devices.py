@@ -9,8 +9,8 @@ from pydantic import AfterValidator, BeforeValidator
 from skep.model.errors import Fault
 from skep.model.json import Json
 from skep.model.spec import Device, Gpus
-from skep.specs.binding import Properties
 from skep.specs.fields import refusing, twice
+from skep.specs.schema import Properties
 
 PERMISSIONS = "rwm"
 """Docker's default: reading, writing, and making device files of the kind."""

@@ -1,12 +1,122 @@
-"""Types of fields that groups and workloads share."""
+"""Shared field types: names, sizes, durations, short forms."""
 
+import json
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Annotated
 
-from pydantic import AfterValidator
+from pydantic import AfterValidator, BeforeValidator, Field
 
 from skep.model.errors import Fault
-from skep.specs.references import duplicates, image_fault, name_fault
+from skep.specs.json_reader import Node, Shape
+from skep.specs.short_forms import duplicates, image_fault, name_fault
+
+# --- Modes of secrets and configs: octal numbers, which files write in several ways.
+
+OCTAL = re.compile(r"0?o?[0-7]{3,4}")
+"""`0o400`, `0400`, `400`, as text."""
+
+_BARE = re.compile(r"[1-7]?([4-7])([0145-7])([0145-7])")
+"""Digits that are a usual mode when they are read as octal."""
+
+_DECIMAL = frozenset({0o776, 0o777})
+"""Written in decimal, 510 and 511: the only such modes whose digits are a usual octal mode as well."""
+
+_FILES = ("secrets", "configs")
+
+
+def is_file_mode(keys: tuple[str, ...]) -> bool:
+    """Whether these keys, from the document down, lead to the mode of a secret or config."""
+    return len(keys) == 2 and keys[0].casefold() in _FILES and keys[1].casefold() == "mode"
+
+
+def shown(mode: int) -> str:
+    """`0400`: as docker and `ls` write it, and as a spec may have it."""
+    return f"{mode:04o}"
+
+
+def with_octal_modes(canonical: str) -> str:
+    """The canonical text of a spec for people: `"0400"` where the store has 256."""
+    spec = json.loads(canonical)
+    files = [file for name in _FILES for file in spec.get(name.capitalize(), ()) if "Mode" in file]
+    for file in files:
+        file["Mode"] = shown(file["Mode"])
+    return json.dumps(spec, ensure_ascii=False, separators=(",", ":")) if files else canonical
+
+
+def doubtful_modes(document: Node) -> Iterator[Fault]:
+    """Bare decimal numbers that were meant as octal: 400 is 0620. The text tells them apart, the number does not."""
+    for field in document.fields:
+        if field.name.casefold() in _FILES:
+            for index, item in enumerate(field.node.items):
+                yield from _doubtful(item, f"{field.name.capitalize()}[{index}].Mode")
+
+
+def _doubtful(item: Node, path: str) -> Iterator[Fault]:
+    for field in item.fields:
+        text = field.node.text
+        if field.name.casefold() == "mode" and field.node.shape is Shape.NUMBER and _is_meant_as_octal(text):
+            told = f'{text} is {shown(int(text))} in octal; for {text.zfill(4)} write "{text.zfill(4)}" in quotes'
+            yield Fault(told, path, line=field.line)
+
+
+def _is_meant_as_octal(text: str) -> bool:
+    match = _BARE.fullmatch(text)
+    if match is None or int(text) in _DECIMAL:
+        return False
+    owner, group, others = (int(digit) for digit in match.groups())
+    return group | owner == owner and (others | group == group or (not group and others in (4, owner & 5)))
+
+
+# --- Values with units as people write them: sizes, durations. Annotated types for pydantic models.
+
+_SIZE = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,9}))? ?([kmgtp]?)i?b?", re.IGNORECASE)
+_UNIT_BYTES = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4, "p": 1024**5}
+
+_PART = r"[0-9]{1,18}(?:\.[0-9]{1,9})?(?:ns|us|µs|ms|s|m|h)"
+_DURATION = re.compile(f"(?:{_PART})+")
+_DURATION_PART = re.compile(r"([0-9.]+)(ns|us|µs|ms|s|m|h)")
+_UNIT_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+
+INT64_MAX = 2**63 - 1
+"""The engine's sizes are signed 64-bit numbers of bytes."""
+
+SECONDS_MAX = 9_000_000_000
+"""The engine's durations are signed 64-bit numbers of nanoseconds: some 292 years."""
+
+
+def size_bytes(given: object) -> object:
+    """Bytes of `512MiB`, `1g`, `1.5GB`: units of 1024 as Docker reads them. Numbers are bytes already.
+
+    Raises ValueError for text that is no size; what is neither text nor number is left for the type check.
+    """
+    if not isinstance(given, str):
+        return given
+    match = _SIZE.fullmatch(given)
+    if match is None:
+        raise ValueError("must be a number of bytes or a size such as 512MiB or 1g")
+    unit = _UNIT_BYTES[match[3].lower()]
+    fraction = match[2] or ""
+    return int(match[1]) * unit + int(fraction or 0) * unit // 10 ** len(fraction)
+
+
+def duration_s(given: object) -> object:
+    """Seconds of `10s`, `1m30s`, `500ms`. Numbers are seconds already; raises ValueError for other text."""
+    if not isinstance(given, str):
+        return given
+    if _DURATION.fullmatch(given) is None:
+        raise ValueError("must be a number of seconds or a duration such as 10s or 1m30s")
+    return sum(float(number) * _UNIT_S[unit] for number, unit in _DURATION_PART.findall(given))
+
+
+ByteSize = Annotated[int, BeforeValidator(size_bytes), Field(ge=0, le=INT64_MAX)]
+"""Bytes, not negative: a whole number, or text such as `512MiB`."""
+
+Duration = Annotated[float, BeforeValidator(duration_s), Field(ge=0, le=SECONDS_MAX)]
+"""Seconds, not negative: a number, or text such as `1m30s`."""
+
+
+# --- Types of fields that groups and workloads share.
 
 COUNT_MAX = 10_000
 """Members of one key. InfraKit and Swarm set none; 10,000 is far beyond what one controller was measured to keep, and

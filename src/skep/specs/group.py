@@ -9,10 +9,10 @@ from pydantic import Field
 from skep.model.errors import Fault
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, Amount, GroupSpec, PluginRef, Updating, share
-from skep.specs.binding import Properties, RawProperties
 from skep.specs.fields import COUNT_MAX, Image, Name, refusing, twice
-from skep.specs.references import name_fault
-from skep.specs.updating import amount_of, both_zero
+from skep.specs.schema import Properties, RawProperties
+from skep.specs.short_forms import name_fault
+from skep.specs.workload import amount_of, both_zero
 
 _LOGICAL_ID = re.compile(r"[a-zA-Z0-9][-a-zA-Z0-9._:]*")
 LOGICAL_ID_MAX = 253

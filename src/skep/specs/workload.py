@@ -1,22 +1,148 @@
-"""Workloads, as /submit takes them and with what a Swarm service has besides, to `WorkloadSpec`."""
+"""Schema of a workload."""
 
 import re
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Literal
+from typing import Annotated, Literal, get_args
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
 from skep.model.errors import Fault
 from skep.model.placeholders import example
-from skep.model.spec import FileRef, HealthCheck, Mount, Port, Resources, Restart, WorkloadSpec
-from skep.specs import shorthands
-from skep.specs.binding import Properties, Short
+from skep.model.spec import (
+    Amount,
+    FailureAction,
+    FileRef,
+    HealthCheck,
+    Mount,
+    Port,
+    Resources,
+    Restart,
+    Rolling,
+    WorkloadSpec,
+)
+from skep.specs import short_forms
 from skep.specs.devices import DevicePart, GpusPart, device_in_full, gpus_in_full
-from skep.specs.fields import COUNT_MAX, Image, Name, objects, refusing, twice
-from skep.specs.modes import OCTAL
-from skep.specs.references import VARIABLE, constraint_fault, label_fault
-from skep.specs.scalars import ByteSize, Duration, size_bytes
-from skep.specs.updating import RollingPart, faults_of_global, faults_of_jobs
+from skep.specs.fields import (
+    COUNT_MAX,
+    OCTAL,
+    ByteSize,
+    Duration,
+    Image,
+    Name,
+    duration_s,
+    objects,
+    refusing,
+    size_bytes,
+    twice,
+)
+from skep.specs.schema import Properties, Short
+from skep.specs.short_forms import VARIABLE, constraint_fault, label_fault
+
+# --- `Updating` of groups and workloads: how far a roll may stray from the count, and how fast it goes.
+
+_PERCENT = re.compile(r"(100|[1-9]?[0-9])%")
+_NONE = (0, "0%")
+
+PROGRESS_DEADLINE_S = Rolling().progress_deadline_s
+
+
+def amount_of(what: str) -> BeforeValidator:
+    """A validator for a number of `what`, or a percentage of how many there shall be."""
+
+    def check(given: object) -> object:
+        if isinstance(given, bool) or not isinstance(given, int | str):
+            raise ValueError(f'must be a number of {what} or a percentage such as "25%"')
+        if isinstance(given, str) and not _PERCENT.fullmatch(given):
+            raise ValueError(f'must be a number of {what} or a percentage from "0%" to "100%"')
+        if isinstance(given, int) and not 0 <= given <= COUNT_MAX:
+            raise ValueError("must not be negative" if given < 0 else f"must be at most {COUNT_MAX}")
+        return given
+
+    return BeforeValidator(check)
+
+
+def both_zero(given: Mapping[str, object]) -> Iterator[Fault]:
+    """The fault of a roll that could never replace anything."""
+    if given.get("MaxSurge") in _NONE and given.get("MaxUnavailable") in _NONE:
+        yield Fault("MaxSurge and MaxUnavailable can't both be 0: nothing could ever be replaced")
+
+
+Containers = Annotated[Amount, amount_of("containers")]
+
+_ACTIONS: tuple[str, ...] = get_args(FailureAction)
+
+
+def _is_action(given: object) -> object:
+    if given not in _ACTIONS:
+        raise ValueError(f"must be {', '.join(_ACTIONS[:-1])} or {_ACTIONS[-1]}")
+    return given
+
+
+def _is_ratio(given: object) -> object:
+    if isinstance(given, bool) or not isinstance(given, int | float) or not 0 <= given <= 1:
+        raise ValueError("must be a number from 0 to 1")
+    return given
+
+
+Action = Annotated[FailureAction, BeforeValidator(_is_action)]
+Ratio = Annotated[float, BeforeValidator(_is_ratio)]
+
+
+class RollingPart(Properties):
+    """`Updating` of a workload."""
+
+    max_surge: Containers | None = None
+    max_unavailable: Containers | None = None
+    min_ready: Duration | None = None
+    progress_deadline: Duration = PROGRESS_DEADLINE_S
+    failure_action: Action | None = None
+    max_failure_ratio: Ratio = 0.0
+
+    @classmethod
+    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
+        """What has to be ready for longer than a roll may stand still would always be late."""
+        yield from both_zero(given)
+        ready_s, deadline_s = _seconds(given, "MinReady", 0.0), _seconds(given, "ProgressDeadline", PROGRESS_DEADLINE_S)
+        if 0 < deadline_s <= ready_s:
+            yield Fault("must be shorter than ProgressDeadline, which is 10m where it is not written", "MinReady")
+
+    def spec(self) -> Rolling:
+        return Rolling(
+            self.max_surge,
+            self.max_unavailable,
+            self.min_ready,
+            self.progress_deadline,
+            self.failure_action,
+            self.max_failure_ratio,
+        )
+
+
+def _seconds(given: Mapping[str, object], field: str, default_s: float) -> float:
+    """What is no duration at all has a fault of its own."""
+    try:
+        read = duration_s(given.get(field, default_s))
+    except ValueError:
+        return default_s
+    return float(read) if isinstance(read, int | float) else default_s
+
+
+def faults_of_jobs(updating: object) -> Iterator[Fault]:
+    """A job serves nobody: what failed of it is told as such, and there is nothing that could go on in its place."""
+    if isinstance(updating, Mapping) and updating.get("FailureAction", "continue") != "continue":
+        yield Fault("must be continue for a job (Restart never)", "Updating.FailureAction")
+
+
+def faults_of_global(updating: object) -> Iterator[Fault]:
+    """With `Mode: global` an engine has one container and room for no other."""
+    if not isinstance(updating, Mapping):
+        return
+    if updating.get("MaxSurge", 0) not in _NONE:
+        yield Fault("must be 0 with Mode global: each node runs one", "Updating.MaxSurge")
+    if updating.get("MaxUnavailable") in _NONE:
+        yield Fault("must be at least 1 with Mode global: each node runs one", "Updating.MaxUnavailable")
+
+
+# --- Workloads, as /submit takes them and with what a Swarm service has besides, to `WorkloadSpec`.
 
 MEMORY_MIN = 4 * 1024 * 1024
 """SwarmKit refuses a smaller limit or reservation (validateResources)."""
@@ -81,7 +207,7 @@ def _octal(given: object) -> object:
     return int(given.replace("o", ""), 8)
 
 
-Words = Annotated[tuple[str, ...], Short(shorthands.words)]
+Words = Annotated[tuple[str, ...], Short(short_forms.words)]
 Cpus = Annotated[float, Field(ge=0, le=CPUS_MAX), _at_least(CPUS_MIN, f"{CPUS_MIN:g}")]
 Memory = Annotated[ByteSize, _at_least(MEMORY_MIN, "4MiB")]
 CheckTime = Annotated[Duration, _at_least(DURATION_MIN_S, "1ms")]
@@ -165,7 +291,7 @@ class ResourcesPart(Properties):
 class HealthCheckPart(Properties):
     """`HealthCheck`, as Docker knows it."""
 
-    test: Annotated[tuple[str, ...], Short(shorthands.health_test)]
+    test: Annotated[tuple[str, ...], Short(short_forms.health_test)]
     interval: CheckTime = 0.0
     timeout: CheckTime = 0.0
     retries: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
@@ -220,7 +346,7 @@ class RestartPart(Properties):
         return Restart(self.max_attempts, self.window, self.policy)
 
 
-Files = tuple[Annotated[FilePart, Short(shorthands.file_ref)], ...]
+Files = tuple[Annotated[FilePart, Short(short_forms.file_ref)], ...]
 
 
 class WorkloadDocument(Properties):
@@ -233,10 +359,10 @@ class WorkloadDocument(Properties):
     cluster: Name | None = None
     command: Words = ()
     args: Words = ()
-    env: Annotated[dict[Annotated[str, refusing(_variable_fault)], str], Short(shorthands.env)] = Field({})
-    labels: Annotated[dict[Label, str], Short(shorthands.labels)] = Field({})
-    ports: tuple[Annotated[PortPart, Short(shorthands.port)], ...] = ()
-    mounts: tuple[Annotated[MountPart, Short(shorthands.mount)], ...] = ()
+    env: Annotated[dict[Annotated[str, refusing(_variable_fault)], str], Short(short_forms.env)] = Field({})
+    labels: Annotated[dict[Label, str], Short(short_forms.labels)] = Field({})
+    ports: tuple[Annotated[PortPart, Short(short_forms.port)], ...] = ()
+    mounts: tuple[Annotated[MountPart, Short(short_forms.mount)], ...] = ()
     networks: tuple[Annotated[str, refusing(_network_fault)], ...] = ()
     constraints: tuple[Annotated[str, refusing(constraint_fault)], ...] = ()
     resources: ResourcesPart = ResourcesPart()
@@ -246,7 +372,7 @@ class WorkloadDocument(Properties):
     user: str = ""
     secrets: Files = ()
     configs: Files = ()
-    restart: Annotated[RestartPart, Short(shorthands.restart)] = RestartPart()
+    restart: Annotated[RestartPart, Short(short_forms.restart)] = RestartPart()
     updating: RollingPart = RollingPart()
     privileged: bool = False
     devices: tuple[Annotated[DevicePart, Short(device_in_full)], ...] = ()

@@ -8,10 +8,10 @@ import sys
 from collections.abc import Mapping
 from contextlib import redirect_stderr, redirect_stdout
 
-from skep.cli.infrakit.main import main
+from skep.infrakit.cli.main import main
 from tests.cli.shell import Result
 
-PROGRAM = (sys.executable, "-m", "skep.cli.infrakit.main")
+PROGRAM = (sys.executable, "-m", "skep.infrakit.cli.main")
 TIME = re.compile(r'time="\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d)" ')
 
 

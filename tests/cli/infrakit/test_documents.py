@@ -7,12 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.cli.infrakit.documents import group_spec, instance_spec, read_document
-from skep.cli.infrakit.failures import Failure
-from skep.cli.infrakit.go_syntax import syntax_error
-from skep.cli.infrakit.json_text import compact, elements, indented, members, read, string
-from skep.cli.infrakit.yaml_text import VALUES_MAX
-from skep.model.go_json import go_string
+from skep.infrakit.cli.documents import VALUES_MAX, group_spec, instance_spec, read_document
+from skep.infrakit.cli.json_text import compact, elements, indented, members, read, string, syntax_error
+from skep.infrakit.cli.log import Failure
+from skep.specs.go_json import go_string
 from tests.cli.infrakit.command_line import process
 from tests.cli.infrakit.plugin_double import PluginDouble
 

@@ -13,40 +13,40 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli.infrakit.discovery import plugins_folder
-from skep.specs.plugins_folder import plugins_folder as plugins_folder_of_programs
+from skep.infrakit.cli.client import plugins_folder
+from skep.settings.folders import plugins_folder as plugins_folder_of_programs
 from tests.cli.infrakit.command_line import PROGRAM, TIME, process
 from tests.cli.infrakit.plugin_double import PluginDouble
 
 START = """
 import sys
 before = set(sys.modules)
-from skep.cli.infrakit.main import main
+from skep.infrakit.cli.main import main
 try:
     main()
 finally:
     sys.stderr.write(" ".join(sorted(set(sys.modules) - before)))
 """
-OWN = ("command", "commands", "discovery", "failures", "json_text", "logline", "main", "reading", "rpc", "tables")
-ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.cli", "skep.cli.exchange", "skep.cli.json_text"}
-ALWAYS |= {"skep.cli.infrakit", *(f"skep.cli.infrakit.{name}" for name in OWN)}
+OWN = ("client", "documents", "json_text", "log", "main", "plugins")
+ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.cli", "skep.cli.http", "skep.infrakit"}
+ALWAYS |= {"skep.infrakit.cli", *(f"skep.infrakit.cli.{name}" for name in OWN)}
 """Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
 
 
 @pytest.mark.parametrize(
-    ("line", "more"),
+    "line",
     [
-        ("version", "version"),
-        ("plugin ls", "listing"),
-        ("group ls", "group documents"),
-        ("group describe cattle", "group documents"),
-        ("group commit FILE", "group documents"),
-        ("instance describe --name instance-file", "instance documents"),
-        ("flavor validate FILE --name flavor-vanilla", "flavor documents"),
+        "version",
+        "plugin ls",
+        "group ls",
+        "group describe cattle",
+        "group commit FILE",
+        "instance describe --name instance-file",
+        "flavor validate FILE --name flavor-vanilla",
     ],
 )
 def test_a_command_imports_only_its_own(
-    group: PluginDouble, instance: PluginDouble, flavor: PluginDouble, tmp_path: Path, line: str, more: str
+    group: PluginDouble, instance: PluginDouble, flavor: PluginDouble, tmp_path: Path, line: str
 ) -> None:
     (tmp_path / "g.json").write_text('{"ID":"cattle"}')
     for plugin, method in (
@@ -61,8 +61,8 @@ def test_a_command_imports_only_its_own(
     run = subprocess.run([sys.executable, "-c", START, *words], capture_output=True, timeout=30, check=False)
     assert run.returncode == 0, run.stderr
     brought = set(run.stderr.decode().split())
-    assert brought - {f"skep.cli.infrakit.{name}" for name in more.split()} - ALWAYS == set()
-    assert "skep.cli.infrakit.main" in brought
+    assert brought - ALWAYS == set()
+    assert "skep.infrakit.cli.main" in brought
 
 
 def test_programs_and_command_line_look_in_the_same_place(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
@@ -88,7 +88,7 @@ def test_all_is_written_in_utf_8(flavor: PluginDouble, tmp_path: Path, encoding:
 def test_a_reader_that_goes_away_is_no_error(group: PluginDouble) -> None:
     groups = ",".join('{"ID":"%s"}' % ("x" * 100) for _ in range(5000))
     group.answers["Group.InspectGroups"] = f'{{"Groups":[{groups}]}}'
-    command = f"{sys.executable} -m skep.cli.infrakit.main group ls | head -n 1; echo ${{PIPESTATUS[0]}}"
+    command = f"{sys.executable} -m skep.infrakit.cli.main group ls | head -n 1; echo ${{PIPESTATUS[0]}}"
     run = subprocess.run(["bash", "-c", command], capture_output=True, check=True, timeout=30)
     assert (run.stdout, run.stderr) == (b"ID\n141\n", b"")
 
@@ -152,7 +152,7 @@ def _on_a_terminal(*arguments: str, environ: dict[str, str]) -> tuple[int, str]:
 def _running(folder: Path, module: str, *arguments: str) -> Iterator[None]:
     """A program of ours, as soon as a socket more is there, and until the end of the block."""
     before = len(list(folder.iterdir()))
-    command = [sys.executable, "-m", f"skep.programs.{module}", *arguments]
+    command = [sys.executable, "-m", f"skep.infrakit.programs.{module}", *arguments]
     program = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     try:
         deadline_s = time.monotonic() + 30

@@ -1,15 +1,330 @@
-"""Making and starting the containers of machines: privileged where the engine lets us, else with what it takes."""
+"""Container of a machine: body, start script."""
 
 import asyncio
+import socket
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from skep.model.engine import Container
-from skep.model.errors import ConflictError, RejectedError, UnavailableError
-from skep.plugins.docker.body import container_body
-from skep.plugins.docker.folder import Folder
-from skep.plugins.docker.machine import CONTROLLER_LABEL, HOME_TAG, RECORD_LABEL, Machine, machine_of
-from skep.plugins.docker.ways import Ways
+import structlog
+
+from skep.model.engine import Container, EngineInfo
+from skep.model.errors import ConflictError, RejectedError, SkepError, UnavailableError
+from skep.model.json import Json, JsonObject
+from skep.plugins.docker.machine import CONTROLLER_LABEL, HOME_TAG, RECORD_LABEL, Folder, Machine, machine_of
+from skep.plugins.flavors.swarm_nodes import ASSOCIATION
 from skep.ports import Clock, Engine, Engines
+
+# --- What a machine runs as its only command: the engine, its Init once, and nothing that outlives the engine.
+
+FOLDER = "/skep"
+"""Where the machine's private folder of the host is seen inside it."""
+
+SCRIPT = r"""
+set -u
+umask 077
+# Programs that ask whether they are in a container (AppArmor's set-up does) are told so.
+export container=docker
+folder=/skep
+marker=/var/lib/docker/skep-init-done
+owner=$(stat -c %u:%g $folder)
+rm -f $folder/done $folder/failed $folder/e.sock /var/run/docker.pid
+mount -o remount,rw /sys 2>/dev/null
+
+# The engine's settings live as long as its data: a container that is made anew must find its labels again.
+kept=/var/lib/docker/skep-etc
+mkdir -p $kept
+if [ ! -L /etc/docker ]; then
+    cp -a /etc/docker/. $kept/ 2>/dev/null
+    rm -rf /etc/docker
+    ln -s $kept /etc/docker
+fi
+
+# What containers in here use shall count as this machine's.
+parent=
+if [ -e /sys/fs/cgroup/cgroup.controllers ]; then
+    # cgroup v2: a group with processes of its own can't hand controllers down, so they move into a group below.
+    mount -o remount,rw /sys/fs/cgroup 2>/dev/null
+    mkdir -p /sys/fs/cgroup/machine
+    while read -r pid; do
+        echo "$pid" > /sys/fs/cgroup/machine/cgroup.procs
+    done < /sys/fs/cgroup/cgroup.procs 2>/dev/null
+    for controller in $(cat /sys/fs/cgroup/cgroup.controllers); do
+        echo "+$controller" > /sys/fs/cgroup/cgroup.subtree_control
+    done 2>/dev/null
+else
+    # cgroup v1, the host's whole tree is seen: name this machine's place in it.
+    parent=$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)
+    [ "$parent" = / ] && parent=
+fi
+iptables -nL >/dev/null 2>&1 || PATH=/usr/local/sbin/.iptables-legacy:$PATH
+
+# The engine asks a registry before each task that it starts, and shall not wait long for a name server that is silent
+# (body.py). What runs in here keeps the usual patience, unless Init has said otherwise.
+patience='--dns-opt timeout:5 --dns-opt attempts:2 --dns-opt ndots:0'
+grep -qs dns-opts /etc/docker/daemon.json && patience=
+
+dockerd -H unix:///var/run/docker.sock -H unix://$folder/e.sock $patience \
+    --storage-driver overlay2 --log-level warn ${parent:+--cgroup-parent "$parent"} &
+engine=$!
+trap 'kill -TERM $engine' TERM INT
+# The host writes the first Init when the engine has answered it; only what lies here from before has to be held back.
+ready='[ -S $folder/e.sock ]'
+if [ -e $marker ] || [ -e $folder/init ]; then
+    ready="$ready && docker version >/dev/null 2>&1"
+fi
+until eval "$ready"; do
+    kill -0 $engine 2>/dev/null || { wait $engine; exit 1; }
+    sleep 0.05
+done
+chown "$owner" $folder/e.sock
+
+redacted() { sed -e 's/SWMTKN-[A-Za-z0-9_.-]*/SWMTKN-.../g' -e 's/--token[ =].*/--token .../' "$1"; }
+
+until [ -e $marker ]; do
+    kill -0 $engine 2>/dev/null || break
+    if [ ! -e $folder/init ]; then
+        sleep 0.05
+        continue
+    fi
+    if sh $folder/init >/run/init.log 2>&1 </dev/null; then
+        : >$marker
+        sync $marker 2>/dev/null || sync
+        rm -f $folder/init
+    else
+        code=$?
+        rm -f $folder/init
+        { echo "$code"; redacted /run/init.log | tail -n 1; } >$folder/failed.new
+        chown "$owner" $folder/failed.new
+        mv $folder/failed.new $folder/failed
+    fi
+    redacted /run/init.log >$folder/init.log
+    chown "$owner" $folder/init.log
+    rm -f /run/init.log
+done
+rm -f $folder/init
+if [ -e $marker ]; then
+    rm -f $folder/failed
+    : >$folder/done
+fi
+while kill -0 $engine 2>/dev/null; do
+    wait $engine
+done
+""".strip()
+"""Files in the folder: `e.sock` the engine, `init` what shall be run (written by the host, gone afterwards), `done`
+when the machine has been initialised and its engine answers, `failed` the exit code and the last line, `init.log`.
+
+Init runs again only if it failed or the machine stopped in the middle of it; the marker lies beside the engine's data,
+so it has their life. Output is kept without join tokens (semantics.md N22)."""
+
+
+# --- The Engine API's request for a machine's container, in its two forms: pure, held by golden files.
+
+CAPABILITIES = (
+    "SYS_ADMIN",
+    "NET_ADMIN",
+    "SYS_PTRACE",
+    "SYS_MODULE",
+    "IPC_LOCK",
+    "SYSLOG",
+    "DAC_READ_SEARCH",
+    "LINUX_IMMUTABLE",
+    "SYS_TIME",
+    "SYS_NICE",
+    "MAC_ADMIN",
+    "AUDIT_CONTROL",
+    "NET_BROADCAST",
+    "LEASE",
+)
+"""What a nested engine needs, on hosts that refuse `privileged` because they lack one that it would give."""
+
+STOP_GRACE_S = 15
+"""The nested engine gives its own containers 10 s."""
+
+
+QUICK_DNS = ("timeout:1", "attempts:2")
+"""Where no name server answers (sites without internet), a machine's engine has asked for a registry after 4 s instead
+of 20, of each service and before each task. Images that the machine holds run then."""
+
+
+def container_body(
+    machine: Machine, controller: str, folder: str, cgroup_version: str, *, privileged: bool
+) -> JsonObject:
+    """`folder` is the machine's private folder on the host.
+
+    cgroup v1: the host's tree is shown, and the script names the machine's place in it; v2: a namespace of its own.
+    """
+    host = _host_config(machine, folder, cgroup_version)
+    return {
+        "Image": machine.image,
+        "Hostname": machine.hostname,
+        "Entrypoint": ["sh", "-c", SCRIPT],
+        "Cmd": [],
+        "Labels": machine.labels(controller),
+        "StopTimeout": STOP_GRACE_S,
+        "HostConfig": host | (_PRIVILEGED if privileged else _EXPLICIT),
+        "NetworkingConfig": {
+            "EndpointsConfig": {machine.network: {"IPAMConfig": {"IPv4Address": machine.address}}},
+        },
+    }
+
+
+_PRIVILEGED: dict[str, Json] = {"Privileged": True}
+_EXPLICIT: dict[str, Json] = {
+    "CapAdd": list(CAPABILITIES),
+    "SecurityOpt": ["seccomp=unconfined", "apparmor=unconfined"],
+    "MaskedPaths": [],
+    "ReadonlyPaths": [],
+    "DeviceCgroupRules": ["a *:* rwm"],
+}
+
+
+def _host_config(machine: Machine, folder: str, cgroup_version: str) -> dict[str, Json]:
+    shared_cgroups = cgroup_version == "1"
+    return {
+        "Init": True,
+        "CgroupnsMode": "host" if shared_cgroups else "private",
+        "Mounts": _mounts(machine, folder, shared_cgroups=shared_cgroups),
+        "Tmpfs": {"/run": ""},
+        "NetworkMode": machine.network,
+        "DnsOptions": list(QUICK_DNS),
+        "Memory": machine.memory,
+        "MemorySwap": machine.memory,
+        "NanoCpus": round(machine.cpus * 1e9),
+        "RestartPolicy": {"Name": "no"},
+        "LogConfig": {"Type": "json-file", "Config": {"max-size": "10m", "max-file": "2"}},
+    }
+
+
+def _mounts(machine: Machine, folder: str, *, shared_cgroups: bool) -> list[Json]:
+    mounts: list[Json] = [
+        {"Type": "volume", "Source": machine.name, "Target": "/var/lib/docker"},
+        {"Type": "bind", "Source": folder, "Target": FOLDER},
+    ]
+    if shared_cgroups:
+        mounts.append({"Type": "bind", "Source": "/sys/fs/cgroup", "Target": "/sys/fs/cgroup"})
+    return mounts
+
+
+# --- The ways to the engines of machines: the socket in a machine's private folder, and where that is lost, through the
+# host's engine.
+#
+# A running machine keeps the folder that it was started with. Where the state directory was removed, or replaced by a
+# copy, the folder of that name is another one, and stays so until the machine is started again.
+
+log = structlog.get_logger()
+
+ASK_AGAIN_S = 5.0
+"""How often it is tried to reach a machine that has no socket: it may be starting, or its engine hang."""
+
+SOCKET_POLL_S = 0.1
+
+_SWARM_TAG = "swarm-id"
+
+
+class Ways:
+    """Looked at with each listing, and known until the next."""
+
+    def __init__(self, engine: Engine, engines: Engines, state_dir: Path, clock: Clock) -> None:
+        self._engine, self._engines, self._state_dir, self._clock = engine, engines, state_dir, clock
+        self._sockets: dict[str, tuple[int, int]] = {}
+        """Sockets that were answered on, by machine."""
+        self._detached: dict[str, str] = {}
+        """Containers of machines whose folder is not the one that is there."""
+        self._asked: dict[str, float] = {}
+
+    def is_detached(self, machine: str, container: Container | None) -> bool:
+        """Whether the machine runs, and its folder of now is not the one that it has."""
+        return container is not None and container.state == "running" and self._detached.get(machine) == container.id
+
+    def url(self, machine: str) -> str:
+        """The endpoint of the machine's engine."""
+        if machine in self._detached:
+            return f"exec://{machine}/{self._engine.endpoint}"
+        return f"unix://{Folder.of(self._state_dir, machine).socket}"
+
+    def inner(self, machine: str) -> Engine:
+        """The machine's engine."""
+        return self._engines.engine(self.url(machine))
+
+    async def look(self, containers: Mapping[str, Container], booting: Iterable[str]) -> None:
+        """Find out about the machines that run and have no socket where it should be."""
+        running = {name: one for name, one in containers.items() if one.state == "running" and name not in booting}
+        for name in set(self._detached) - running.keys():
+            del self._detached[name]
+        lost = [name for name in running if not self._has_socket(name) and self._is_due(name, running[name])]
+        await asyncio.gather(*(self._reach(name, running[name]) for name in lost))
+
+    def _is_due(self, machine: str, container: Container) -> bool:
+        if self._detached.get(machine) == container.id:
+            return False
+        now_s = self._clock.monotonic_s()
+        if now_s - self._asked.get(machine, -ASK_AGAIN_S) < ASK_AGAIN_S:
+            return False
+        self._asked[machine] = now_s
+        return True
+
+    def _has_socket(self, machine: str) -> bool:
+        """Whether somebody listens on the socket in the folder; a copy of a socket has nobody."""
+        path = Folder.of(self._state_dir, machine).socket
+        try:
+            status = path.lstat()
+        except OSError:
+            return False
+        mark = (status.st_ino, status.st_mtime_ns)
+        if self._sockets.get(machine) != mark:
+            if not _listens(path):
+                return False
+            self._sockets[machine] = mark
+        self._detached.pop(machine, None)
+        return True
+
+    async def _reach(self, machine: str, container: Container) -> None:
+        """An engine opens all its sockets before it answers on any: one that answers here and has none there is
+        detached."""
+        engine = self._engines.engine(f"exec://{machine}/{self._engine.endpoint}")
+        asked = asyncio.create_task(engine.info())
+        try:
+            # A manager that starts without a leader has its socket long before it answers.
+            while not asked.done():
+                if self._has_socket(machine):
+                    return
+                await asyncio.wait([asked], timeout=SOCKET_POLL_S)
+            info = asked.result()
+        except SkepError:
+            return
+        finally:
+            asked.cancel()
+        if self._has_socket(machine):
+            return
+        self._detached[machine] = container.id
+        log.info("a machine is reached through this host's engine until it starts again", machine=machine)
+        _remember(Folder.of(self._state_dir, machine), info)
+
+
+def _remember(folder: Folder, info: EngineInfo) -> None:
+    """The folder has to be there when the machine is started again. The tags that the machine got when it joined were
+    lost with it; its engine has them."""
+    folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+    told = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), _SWARM_TAG: info.cluster_id}
+    known = folder.tags()
+    tags = {name: value for name, value in told.items() if value} | dict(known)
+    if tags != known:
+        folder.write_tags(tags)
+
+
+def _listens(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        try:
+            probe.connect(str(path))
+        except BlockingIOError:  # it has more to do than it can take
+            return True
+        except OSError:
+            return False
+        return True
+
+
+# --- Making and starting the containers of machines: privileged where the engine lets us, else with what it takes.
 
 BOOT_TIMEOUT_S = 60.0
 """A nested engine answers after 1 to 2 s; with ten of them on two cores after some 15."""

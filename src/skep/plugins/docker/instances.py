@@ -1,4 +1,4 @@
-"""The instance plugin `docker`: machines as containers that run a Docker Engine, found again from labels alone."""
+"""Instance plugin `docker`."""
 
 import asyncio
 import shutil
@@ -12,25 +12,51 @@ from skep.model.errors import ConflictError, InvalidError, NotFoundError, Reject
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.docker.containers import POLL_S, Containers
-from skep.plugins.docker.folder import Folder
-from skep.plugins.docker.images import check_held, copy_images, outdated, tagged
+from skep.plugins.docker.containers import POLL_S, Containers, Ways
 from skep.plugins.docker.machine import (
     CONTROLLER_LABEL,
     GROUP_TAG,
     HOME_TAG,
     RECORD_LABEL,
     REQUEST_TAG,
+    Folder,
     Machine,
+    Wanted,
+    WantedNetwork,
     hostname_of,
     machine_of,
     name_of,
+    wanted,
 )
-from skep.plugins.docker.network import ROUTES_FILE, Route, as_address, check_address, read_routes
-from skep.plugins.docker.networks import Networks, clash
-from skep.plugins.docker.properties import Wanted, WantedNetwork, wanted
-from skep.plugins.docker.ways import Ways
+from skep.plugins.docker.networks import ROUTES_FILE, Networks, Route, as_address, check_address, clash, read_routes
 from skep.ports import Clock, Engine, Engines
+
+# --- Images of the host's engine that machines hold too.
+
+
+def tagged(image: str) -> str:
+    """The reference with its tag, as engines list it."""
+    return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
+
+
+def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[str, str]) -> list[str]:
+    """Those that the host has and the machine lacks, or has in another build."""
+    names = {image: tagged(image) for image in wanted}
+    return [image for image, name in names.items() if name in host and machine.get(name) != host[name]]
+
+
+def check_held(images: Sequence[str], host: Mapping[str, str]) -> None:
+    """RejectedError names what the host's engine lacks."""
+    if missing := [image for image in images if tagged(image) not in host]:
+        raise RejectedError(f"this host's engine has no image {', '.join(missing)}: pull or build it there first")
+
+
+async def copy_images(source: Engine, target: Engine, images: Sequence[str]) -> None:
+    """Stream images from one engine to another, for as long as something moves."""
+    await target.load_images(source.save_images([tagged(image) for image in images]))
+
+
+# --- The instance plugin `docker`: machines as containers that run a Docker Engine, found again from labels alone.
 
 INIT_WAIT_S = 60.0
 """How long provision waits for Init, so that it ends when the machine serves: a join takes under 1 s."""

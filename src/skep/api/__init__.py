@@ -1,0 +1,1 @@
+"""The HTTP API: routes, event stream, TLS and metrics."""

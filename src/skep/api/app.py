@@ -1,0 +1,381 @@
+"""Routes."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Annotated, Any
+
+from fastapi import APIRouter, Depends, FastAPI, Query, Request, Response
+from fastapi.responses import PlainTextResponse
+from fastapi.routing import APIRoute
+from pydantic import BaseModel, ConfigDict
+from pydantic.alias_generators import to_pascal
+
+from skep.api.errors import EVERYWHERE, PLAIN_TEXT, JsonLine, install, problems
+from skep.api.events import SEQ_MAX, stream_router
+from skep.api.interface import Front, ImageName, Info, Reading, Removal, may_change, until_stop, who
+from skep.api.listing import Listing, Texts, only, reference_body, reference_text
+from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
+from skep.api.schemas import (
+    ApplyBody,
+    CheckBody,
+    DeleteBody,
+    FileBody,
+    KindName,
+    PlanBody,
+    RecoverBody,
+    RollbackBody,
+    ScaleBody,
+    StrictRoute,
+    Why,
+    answer,
+    answers,
+)
+from skep.api.server import BodyLimit
+from skep.model.errors import Fault, InvalidError, NotReadyError
+from skep.model.spec import Key, Kind
+from skep.model.state import Event
+from skep.model.views import ApplyOptions, ChangeView, ClusterView, KeyView, PlanView, RecoveryView, RevisionView
+from skep.specs.fields import COUNT_MAX
+from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
+
+# --- For those who watch over skep: whether it lives, whether it acts, and its numbers.
+
+
+def health_router(front: Front) -> APIRouter:
+    """GET /healthz, /readyz and /metrics."""
+    router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
+
+    @router.get("/healthz", operation_id="healthz", responses={**EVERYWHERE, 200: {"content": PLAIN_TEXT}})
+    async def healthz() -> str:
+        """The process lives and answers."""
+        return "ok\n"
+
+    @router.get("/readyz", operation_id="readyz", responses={**EVERYWHERE, 200: {"content": PLAIN_TEXT}})
+    async def readyz() -> str:
+        """This process has the term and acts; 503 where it does not."""
+        if not front.is_ready():
+            raise NotReadyError("this process does not act: it has not taken the term, or has lost it")
+        return "ready\n"
+
+    @router.get("/metrics", operation_id="metrics", responses={**EVERYWHERE, 200: {"content": PLAIN_TEXT}})
+    async def metrics() -> Response:
+        """Everything in Prometheus' text format."""
+        return Response(exposition(await _reading(front)), media_type=CONTENT_TYPE)
+
+    return router
+
+
+async def _reading(front: Front) -> MetricsSample:
+    """Who does not act answers for nothing but itself."""
+    info = front.info()
+    if not front.is_ready():
+        return MetricsSample(info)
+    events = await front.events(0, 0)
+    newest = events[-1].seq if events else 0
+    return MetricsSample(info, True, await front.views(None), await front.clusters(), newest)
+
+
+# --- Parameters of a query that a route has not are refused: a slip in `orphan` would remove what was to stay.
+
+OPEN = frozenset({"/healthz", "/readyz", "/metrics", "/status"})
+"""Only read, and have none: load balancers, scrapers and clients of 2015 add their own (`?_=1`), and take a server that
+refuses them for dead."""
+
+
+async def known_query(request: Request) -> None:
+    """A dependency of every route, which no thread runs: while the loop has work, a request would wait a second for it.
+
+    InvalidError names each parameter that the route has not, and those that it has.
+    """
+    route = request.scope["route"]
+    assert isinstance(route, APIRoute)
+    if request.url.path in OPEN:
+        return
+    known = {field.alias for field in route.dependant.query_params}
+    unknown = [name for name in request.query_params if name not in known]
+    if unknown:
+        words = f"is no parameter of this path, which has {', '.join(sorted(known)) or 'none'}"
+        raise InvalidError([Fault(words, name or "''") for name in unknown])
+
+
+# --- The two routes of the reference document (semantics.md W53): valid for ever, whatever else comes.
+
+FILE = "body.json"
+"""How faults call what was submitted: by its end it is read as JSON, whatever its first character."""
+
+_SPEC: dict[str, Any] = {
+    "type": "object",
+    "title": "ClusterStateObject",
+    "description": "A workload. Name, Image and Count are the reference document's; docs/specs.md has the others.",
+    "required": ["Name", "Image"],
+    "properties": {
+        "Name": {"type": "string", "minLength": 1, "maxLength": NAME_MAX},
+        "Image": {"type": "string", "minLength": 1, "maxLength": IMAGE_MAX},
+        "Count": {"type": "integer", "minimum": 0, "maximum": COUNT_MAX},
+    },
+    "example": {"Name": "nginx", "Image": "nginx:1.9.6", "Count": 5},
+}
+
+_BODY: dict[str, Any] = {"requestBody": {"required": True, "content": {"application/json": {"schema": _SPEC}}}}
+
+
+class StatusBody(BaseModel):
+    """A workload as the reference document shows it; CurrentCount counts containers that run."""
+
+    model_config = ConfigDict(alias_generator=to_pascal, populate_by_name=True, frozen=True)
+
+    name: str
+    image: str
+    desired_count: int
+    current_count: int
+
+
+def reference_router(front: Front, reading: Reading) -> APIRouter:
+    """POST /submit and GET /status."""
+    router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
+
+    @router.post(
+        "/submit",
+        operation_id="submit",
+        response_model=answer(ChangeView),
+        responses={**EVERYWHERE, **problems(409, 502), 201: {"model": answer(ChangeView), "description": "Created"}},
+        openapi_extra=_BODY,
+    )
+    async def submit(request: Request, response: Response, resolve: bool = False) -> ChangeView:
+        """Takes the body as it is, whatever its Content-Type says: `curl -d` calls it a form.
+
+        resolve: look again at what the image names, also if it is submitted as before.
+        """
+        files = await reading.read([(FILE, await _text(request))])
+        if files[0].documents > 1:
+            raise InvalidError([Fault("holds more than one workload: submit one at a time")])
+        (change,) = await front.apply(files, who(request), ApplyOptions(Kind.WORKLOAD, resolve=resolve))
+        response.status_code = 201 if change.change == "created" else 200
+        return change
+
+    @router.get("/status", operation_id="reference_status", response_model=list[StatusBody], responses=EVERYWHERE)
+    async def status() -> Response:
+        """Indented, as the document's."""
+        listed = await front.listed(Kind.WORKLOAD)
+        return Response(reference_body(await texts.of(listed.views)), media_type="application/json")
+
+    return router
+
+
+async def _text(request: Request) -> str:
+    try:
+        return (await request.body()).decode()
+    except UnicodeDecodeError as error:
+        raise InvalidError([Fault("the body is not UTF-8 text")]) from error
+
+
+# --- The HTTP API: each route is one call of the Front.
+
+WAIT_S_MAX = 60.0
+"""A longer wait is no use: the client asks again, and a lost one is noticed."""
+
+
+@dataclass(frozen=True, slots=True)
+class Status:
+    """Who answers, and all keys in one reading."""
+
+    server: Info
+    groups: tuple[KeyView, ...]
+    workloads: tuple[KeyView, ...]
+
+
+def _json(*parts: bytes) -> Response:
+    return Response(b"".join([*parts, b"\n"]), media_type="application/json")
+
+
+@dataclass(frozen=True, slots=True)
+class Image:
+    """The name under which the engine now has the image."""
+
+    image: str
+
+
+def create_api(front: Front) -> FastAPI:
+    """The application. Who asks is in the scope's state as `peer`, as the listeners put it there."""
+    app = FastAPI(
+        title="skep",
+        version=front.info().version,
+        description="Declarative, self-healing Docker Swarms. The page docs/api.md explains it with examples.",
+        openapi_url=None,
+        redirect_slashes=False,  # an empty name would lead to the list of all, and without a Problem
+        default_response_class=JsonLine,
+        dependencies=[Depends(known_query)],
+    )
+    app.add_middleware(BodyLimit)
+    install(app)
+    reading, listing = Reading(), Listing()
+    app.include_router(_files_router(front, reading), prefix="/v1")
+    app.include_router(_status_router(front, listing), prefix="/v1")
+    app.include_router(_clusters_router(front), prefix="/v1/clusters", tags=["clusters"])
+    app.include_router(stream_router(front), prefix="/v1")
+    for kind in Kind:
+        app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
+        app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
+    app.include_router(reference_router(front, reading))
+    app.include_router(health_router(front))
+    app.include_router(_document_router(app), prefix="/v1")
+    return app
+
+
+def _document_router(app: FastAPI) -> APIRouter:
+    """FastAPI's own route of the document takes any query."""
+    router = APIRouter()
+
+    @router.get("/openapi.json", include_in_schema=False)
+    async def document() -> Response:
+        return JsonLine(app.openapi())
+
+    return router
+
+
+def _files_router(front: Front, reading: Reading) -> APIRouter:
+    router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=EVERYWHERE | problems(409, 415, 502))
+
+    @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
+    async def apply(body: ApplyBody, request: Request) -> tuple[ChangeView, ...]:
+        files = await reading.read(_texts(body.files))
+        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation)
+        return await front.apply(files, who(request), options)
+
+    @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
+    async def plan(body: PlanBody) -> tuple[PlanView, ...]:
+        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve)
+        return await front.plan(await reading.read(_texts(body.files)), options)
+
+    @router.post("/check", response_model=list[str], operation_id="check")
+    async def check(body: CheckBody) -> tuple[str, ...]:
+        return await front.check(await reading.read(_texts(body.files)))
+
+    @router.post("/delete", response_model=answers(ChangeView), operation_id="delete")
+    async def delete(body: DeleteBody, request: Request) -> tuple[ChangeView, ...]:
+        removal = Removal(who(request), body.cascade, body.orphan, body.why, body.if_generation)
+        return await removal.of_files(front, await reading.read(_texts(body.files)))
+
+    return router
+
+
+def _status_router(front: Front, listing: Listing) -> APIRouter:
+    router = APIRouter(tags=["status"], responses=EVERYWHERE)
+
+    @router.get("/status", response_model=answer(Status), operation_id="status")
+    async def status(fresh: bool = False) -> Response:
+        listed = await front.listed(None, fresh)
+        groups, workloads = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
+        server = answer(Info).model_validate(front.info()).model_dump_json(by_alias=True).encode()
+        return _json(b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b"}")
+
+    @router.get("/clusters", response_model=answers(ClusterView), operation_id="clusters")
+    async def clusters() -> tuple[ClusterView, ...]:
+        return await front.clusters()
+
+    @router.get("/events", response_model=answers(Event), operation_id="events")
+    async def events(
+        request: Request,
+        since: Annotated[int, Query(ge=0, le=SEQ_MAX)] = 0,
+        wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0,
+        key: str = "",
+    ) -> tuple[Event, ...]:
+        return await until_stop(request, front.events(since, wait_s, key)) or ()
+
+    @router.post(
+        "/images/{which}", response_model=answer(Image), operation_id="build_image", responses=problems(404, 409, 502)
+    )
+    async def build_image(which: ImageName) -> Image:
+        return Image(await front.build_image(which))
+
+    return router
+
+
+def _clusters_router(front: Front) -> APIRouter:
+    router = APIRouter(route_class=StrictRoute, responses=EVERYWHERE | problems(404, 409, 415, 502))
+
+    @router.post("/{name}/recover", response_model=answer(RecoveryView), operation_id="recover")
+    async def recover(name: str, body: RecoverBody, request: Request) -> RecoveryView:
+        """A Swarm that has lost the majority of its managers goes on from one that is left."""
+        return await front.recover(name, body.manager, who(request), body.why, confirmed=body.confirmed)
+
+    return router
+
+
+def _reading_router(front: Front, kind: Kind, listing: Listing) -> APIRouter:
+    router = APIRouter(responses=EVERYWHERE)
+    named = problems(404)
+
+    @router.get("", response_model=answers(KeyView), operation_id=f"list_{kind}s")
+    async def views(fresh: bool = False) -> Response:
+        return _json(*await listing.parts(kind, await front.listed(kind, fresh)))
+
+    @router.get("/{name}", response_model=answer(KeyView), operation_id=f"describe_{kind}", responses=named)
+    async def view(name: str) -> KeyView:
+        return await front.view(Key(kind, name))
+
+    @router.get(
+        "/{name}/history", response_model=answers(RevisionView), operation_id=f"{kind}_history", responses=named
+    )
+    async def history(name: str, request: Request) -> tuple[RevisionView, ...]:
+        return await front.history(Key(kind, name), hidden=not may_change(request))
+
+    @router.get("/{name}/spec", operation_id=f"{kind}_spec", responses=named)
+    async def spec(name: str, request: Request) -> Response:
+        """As it was stored. Viewers see the values of Env and of the plugins' Properties as hashes, which are refused
+        as input."""
+        return _json((await front.spec(Key(kind, name), hidden=not may_change(request))).encode())
+
+    return router
+
+
+def _changing_router(front: Front, kind: Kind) -> APIRouter:
+    router = APIRouter(route_class=StrictRoute, responses=EVERYWHERE | problems(404, 409, 502))
+    change, with_body = answer(ChangeView), problems(415)
+
+    @router.delete("/{name}", response_model=answers(ChangeView), operation_id=f"remove_{kind}")
+    async def remove(
+        name: str,
+        request: Request,
+        cascade: bool = False,
+        orphan: bool = False,
+        why: Why = "",
+        if_generation: Annotated[int | None, Query(ge=0)] = None,
+    ) -> tuple[ChangeView, ...]:
+        """With cascade, also what needs it; with orphan, without its members, which stay as they are. Not both.
+        if_generation: only if it is still at that generation."""
+        return await Removal(who(request), cascade, orphan, why, if_generation).of_key(front, Key(kind, name))
+
+    @router.post("/{name}/scale", response_model=change, operation_id=f"scale_{kind}", responses=with_body)
+    async def scale(name: str, body: ScaleBody, request: Request) -> ChangeView:
+        return await front.scale(Key(kind, name), body.count, who(request), body.why, body.if_generation)
+
+    @router.post("/{name}/rollback", response_model=change, operation_id=f"rollback_{kind}", responses=with_body)
+    async def rollback(name: str, body: RollbackBody, request: Request) -> ChangeView:
+        return await front.rollback(Key(kind, name), body.to, who(request), body.why, body.if_generation)
+
+    @router.post("/{name}/pause", response_model=change, operation_id=f"pause_{kind}")
+    async def pause(name: str, request: Request, why: Why = "") -> ChangeView:
+        return await front.pause(Key(kind, name), who(request), why)
+
+    @router.post("/{name}/resume", response_model=change, operation_id=f"resume_{kind}")
+    async def resume(name: str, request: Request, why: Why = "") -> ChangeView:
+        return await front.resume(Key(kind, name), who(request), why)
+
+    @router.post("/{name}/free", response_model=change, operation_id=f"free_{kind}")
+    async def free(name: str, request: Request, why: Why = "") -> ChangeView:
+        return await front.free(Key(kind, name), who(request), why)
+
+    @router.post("/{name}/retry", response_model=change, operation_id=f"retry_{kind}")
+    async def retry(name: str, request: Request, why: Why = "") -> ChangeView:
+        return await front.retry(Key(kind, name), who(request), why)
+
+    return router
+
+
+def _texts(files: Iterable[FileBody]) -> list[tuple[str, str]]:
+    return [(file.name, file.text) for file in files]
+
+
+def _kind(name: KindName | None) -> Kind | None:
+    return Kind(name) if name else None

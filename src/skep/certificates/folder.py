@@ -1,0 +1,427 @@
+"""The folder of certificates."""
+
+import contextlib
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final, TypeVar
+
+from cryptography import x509
+
+from skep.certificates.ca import (
+    DAY_S,
+    NAME_MAX,
+    Pair,
+    SigningKey,
+    Use,
+    Wanted,
+    as_wanted,
+    belongs,
+    ca_fault,
+    day,
+    days_of,
+    is_for,
+    is_signed_by,
+    make_ca,
+    name_fault,
+    places_of,
+    read_certs,
+    read_key,
+    role_of,
+    sign,
+)
+from skep.files import alone_in, owner
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError
+
+# --- Certificates and keys in files: read with the file's name in every fault, written so that nothing is ever half
+# there.
+#
+# InvalidError: a file can't be read or written, or holds something else. It names the file, and where it is about
+# rights its mode and uid. UnavailableError: another process keeps the folder locked.
+
+FOLDER_MODE = 0o700
+
+_DRAFT_FOLDER = re.compile(r"\..+\.[a-z0-9_]{8}\.new")
+"""As tempfile.mkdtemp names it."""
+
+Read = TypeVar("Read")
+
+
+def read_bytes(path: Path) -> bytes:
+    """All of a file."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise file_fault(path, f"can't be read: {error.strerror}{owner(str(path), error)}") from error
+
+
+def certs_in(path: Path) -> list[x509.Certificate]:
+    """All certificates of a file, at least one."""
+    return _of(path, read_certs)
+
+
+def key_in(path: Path) -> SigningKey:
+    """The key of a file, which has no passphrase."""
+    return _of(path, read_key)
+
+
+def _of(path: Path, read: Callable[[bytes], Read]) -> Read:
+    pem = read_bytes(path)
+    try:
+        return read(pem)
+    except ValueError as error:
+        raise file_fault(path, str(error)) from error
+
+
+def file_fault(path: Path, message: str) -> InvalidError:
+    """What is wrong with a file."""
+    return InvalidError([Fault(message, file=str(path))])
+
+
+def make_folder(path: Path) -> None:
+    """A folder for its user alone, with those above it; one that is there stays as it is."""
+    with _writing(path):
+        _make_folder(path)
+
+
+def _make_folder(path: Path) -> None:
+    if not path.is_dir():
+        _make_folder(path.parent)
+        # Another process may make it meanwhile.
+        path.mkdir(mode=FOLDER_MODE, exist_ok=True)
+
+
+def write_new_folder(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> bool:
+    """Make a folder with these files (content and mode) in one step; False, and nothing is changed, if it is there."""
+    with _writing(folder), alone_in(folder.parent):
+        _remove_draft_folders(folder.parent)
+        draft = Path(tempfile.mkdtemp(prefix=f".{folder.name}.", suffix=".new", dir=folder.parent))  # 0700
+        try:
+            for name, (data, mode) in files.items():
+                _write(draft / name, data, mode)
+            _sync(draft)
+            draft.rename(folder)
+        except OSError as error:
+            shutil.rmtree(draft)
+            if isinstance(error, FileExistsError | NotADirectoryError) or os.path.lexists(folder):
+                return False
+            raise
+        _sync(folder.parent)
+        return True
+
+
+def remove_draft_folders(folder: Path) -> None:
+    """Remove what killed processes left of new folders in this one, with keys in it."""
+    with _writing(folder), alone_in(folder):
+        _remove_draft_folders(folder)
+
+
+def replace_files(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
+    """Put these files (content and mode) in place of those of that name, in their order.
+
+    All are on the disk before the first is replaced. The folder stays the same one: it may be mounted elsewhere.
+    """
+    with _writing(folder), alone_in(folder), contextlib.ExitStack() as leftovers:
+        _remove_draft_files(folder, files)
+        drafts = []
+        for name, (data, mode) in files.items():
+            draft = folder / f".{name}.{os.getpid()}.new"
+            leftovers.callback(draft.unlink, missing_ok=True)
+            _write(draft, data, mode)
+            drafts.append((draft, folder / name))
+        for draft, path in drafts:
+            draft.replace(path)
+        _sync(folder)
+
+
+def _remove_draft_folders(folder: Path) -> None:
+    """The lock tells that no other process is at work on them. Those with anything else in them are not ours."""
+    for path in folder.iterdir():
+        with contextlib.suppress(OSError):  # another user's, maybe: it is in nobody's way
+            is_draft = _DRAFT_FOLDER.fullmatch(path.name) and path.is_dir() and not path.is_symlink()
+            if is_draft and all(one.suffix == ".pem" for one in path.iterdir()):
+                shutil.rmtree(path)
+
+
+def _remove_draft_files(folder: Path, names: Iterable[str]) -> None:
+    """Of killed processes; they would be copied to a host with the folder."""
+    drafts = re.compile(rf"\.(?:{'|'.join(map(re.escape, names))})\.[0-9]+\.new")
+    for path in folder.iterdir():
+        if drafts.fullmatch(path.name):
+            with contextlib.suppress(OSError):
+                path.unlink()
+
+
+def _write(path: Path, data: bytes, mode: int) -> None:
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+    with os.fdopen(descriptor, "wb") as file:
+        os.fchmod(descriptor, mode)
+        file.write(data)
+        file.flush()
+        os.fsync(descriptor)
+
+
+def _sync(folder: Path) -> None:
+    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
+
+
+@contextlib.contextmanager
+def _writing(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        named = Path(os.fsdecode(error.filename)) if error.filename else path
+        message = f"can't be written: {error.strerror}"
+        # Whose the folder is, where it is about rights.
+        raise file_fault(path, message + owner(str(named if named.exists() else named.parent), error)) from error
+
+
+# --- A folder of certificates: a CA, and for each certificate a folder as DOCKER_CERT_PATH has it.
+#
+#     DIR/ca.pem, DIR/ca-key.pem     DIR/NAME/ca.pem, cert.pem, key.pem
+#
+# Keys are 0600 and folders 0700. InvalidError names each file that can't be used.
+
+CA: Final = "ca.pem"
+CA_KEY: Final = "ca-key.pem"
+CERT: Final = "cert.pem"
+KEY: Final = "key.pem"
+MODES: Final = {CA: 0o644, CA_KEY: 0o600, CERT: 0o644, KEY: 0o600}
+
+SOON_S: Final = 30 * DAY_S
+"""What ends sooner is told, unless more than a third of its time is left: some are made for a few days."""
+
+_TAKEN: Final = {*MODES, "ca"}
+"""Names that other things have in such a folder, or in a list of it."""
+_NAME = re.compile(r"[a-zA-Z0-9](?:[-_.@a-zA-Z0-9]*[a-zA-Z0-9])?")
+
+
+@dataclass(frozen=True, slots=True)
+class Listed:
+    """A certificate as it lies there: which, for whom, until when.
+
+    `path` is the CA's file, or the folder of another certificate. `use` is `ca`, `server`, `client` or `server,client`.
+    `state` is `valid`, `expired`, `early` (not valid yet) or `broken`; `fault` says why it is broken, or that it ends
+    soon. Of one that can't be read, all else is empty and the times are 0.
+    """
+
+    name: str
+    path: str
+    use: str = ""
+    role: str = ""
+    places: tuple[str, ...] = ()
+    serial: str = ""
+    begins_s: float = 0
+    ends_s: float = 0
+    state: str = "valid"
+    fault: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class _Authority:
+    """The CA with its key, and all of its file: beside the CA, others may be trusted."""
+
+    pair: Pair
+    trusted: bytes
+
+
+class CertificateFolder:
+    """The certificates of one folder, which is made with its CA. The clock is an input."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+
+    def make_ca(self, now_s: float, days: int, *, force: bool = False) -> Listed:
+        """A new CA. RefusedError: there is one, and no `force` to put this in its place."""
+        there = [str(self.path / name) for name in (CA, CA_KEY) if os.path.lexists(self.path / name)]
+        if there and not force:
+            raise RefusedError(
+                f"there already: {', '.join(there)}; --force makes a new CA in its place, and then all certificates "
+                "have to be renewed"
+            )
+        pair = make_ca(now_s, days)
+        make_folder(self.path)
+        replace_files(self.path, _files({CA_KEY: pair.key_pem, CA: pair.cert_pem}))
+        return self._listed_ca(now_s)
+
+    def make(self, name: str, wanted: Wanted, now_s: float, days: int, *, force: bool = False) -> Listed:
+        """A new certificate in the folder of its name. RefusedError: it is there, and no `force` to replace it."""
+        _check_name(name)
+        folder = self.path / name
+        taken = RefusedError(f"{folder} is there already: `skep certs renew {name}` renews it, --force replaces it")
+        if os.path.lexists(folder) and not force:
+            raise taken
+        if os.path.lexists(folder) and not folder.is_dir():
+            raise file_fault(folder, "is there already, and no folder")
+        authority = self._authority()
+        files = _of_pair(sign(authority.pair, wanted, now_s, days), authority)
+        if force and folder.is_dir():
+            replace_files(folder, files)
+        elif not write_new_folder(folder, files):
+            raise taken
+        return self._listed(name, now_s, self._trusted())
+
+    def renew(self, names: Sequence[str], now_s: float, days: int = 0) -> list[Listed]:
+        """New keys and certificates with the same names and roles; of all, where none is named.
+
+        `days` 0: for as many as each was made for. Nothing is changed where one of them can't be renewed.
+        """
+        authority = self._authority()
+        if "ca" in names:
+            raise RefusedError(
+                "a CA is not renewed: `skep certs ca --force` makes a new one in its place, and then `skep certs "
+                "renew` renews all that the old one signed"
+            )
+        faults: list[Fault] = []
+        pairs = {}
+        for name in dict.fromkeys(names or self.names()):
+            try:
+                cert, wanted = self._old(name)
+                pairs[name] = sign(authority.pair, wanted, now_s, days or days_of(cert))
+            except InvalidError as error:
+                faults += error.faults
+            except SkepError as error:
+                faults.append(Fault(str(error), file=str(self.path / name)))
+        if faults:
+            raise InvalidError(faults)
+        remove_draft_folders(self.path)
+        for name, pair in pairs.items():
+            replace_files(self.path / name, _of_pair(pair, authority))
+        return [self._listed(name, now_s, self._trusted()) for name in pairs]
+
+    def names(self) -> list[str]:
+        """The names of the certificates in order; empty where there is no such folder."""
+        try:
+            with os.scandir(self.path) as entries:
+                folders = [one.name for one in entries if one.name[:1] != "." and one.is_dir()]
+        except FileNotFoundError:
+            return []
+        except OSError as error:
+            raise file_fault(self.path, f"can't be listed: {error.strerror}") from error
+        return sorted(name for name in folders if os.path.lexists(self.path / name / CERT))
+
+    def listed(self, now_s: float) -> list[Listed]:
+        """The CA, then each certificate by its name, with what is wrong with it."""
+        has_ca = any(os.path.lexists(self.path / name) for name in (CA, CA_KEY))
+        trusted = self._trusted()
+        found = [self._listed_ca(now_s)] if has_ca else []
+        return [*found, *(self._listed(name, now_s, trusted) for name in self.names())]
+
+    def _authority(self) -> _Authority:
+        path = self.path / CA
+        if not os.path.lexists(path) and not os.path.lexists(self.path / CA_KEY):
+            raise NotFoundError(f"there is no CA in {self.path}: make one with `skep certs ca`, or name its --dir")
+        cert, key = self._ca(), key_in(self.path / CA_KEY)
+        if fault := ca_fault(cert):
+            raise file_fault(path, fault)
+        return _Authority(Pair(cert, key), read_bytes(path))
+
+    def _ca(self) -> x509.Certificate:
+        """The certificate of ca-key.pem, which may not be the first one of ca.pem."""
+        certs, key = certs_in(self.path / CA), key_in(self.path / CA_KEY)
+        own = [cert for cert in certs if belongs(cert, key)]
+        if not own:
+            raise file_fault(self.path / CA_KEY, f"is not the key of {self.path / CA}")
+        return own[0]
+
+    def _trusted(self) -> list[x509.Certificate]:
+        """All that ca.pem holds; nobody where it can't be read, which is told of the CA itself."""
+        try:
+            return certs_in(self.path / CA)
+        except InvalidError:
+            return []
+
+    def _old(self, name: str) -> tuple[x509.Certificate, Wanted]:
+        """The certificate that is to be renewed, and what it is for."""
+        _check_name(name)
+        path = self.path / name / CERT
+        if not os.path.lexists(path):
+            raise NotFoundError(f"there is no such certificate; there are: {', '.join(self.names()) or 'none'}")
+        cert = certs_in(path)[0]
+        return cert, _told_of(path, lambda: as_wanted(cert))
+
+    def _listed_ca(self, now_s: float) -> Listed:
+        path = self.path / CA
+        listed = Listed("ca", str(path), "ca")
+        try:
+            cert = self._ca()
+        except InvalidError as error:
+            return replace(listed, state="broken", fault=str(error))
+        return _dated(listed, cert, now_s, ca_fault(cert))
+
+    def _listed(self, name: str, now_s: float, trusted: Sequence[x509.Certificate]) -> Listed:
+        folder = self.path / name
+        listed = Listed(name, str(folder))
+        try:
+            cert, wanted = self._old(name)
+            listed = replace(
+                listed,
+                use=",".join(use.value for use in wanted.uses),
+                role=role_of(wanted),
+                places=places_of(wanted),
+            )
+            whole = belongs(cert, key_in(folder / KEY))
+        except SkepError as error:
+            return replace(listed, state="broken", fault=str(error))
+        fault = "" if whole else f"{folder / KEY} is not its key: renew it"
+        if not any(is_signed_by(cert, ca) for ca in trusted):
+            fault = fault or f"not signed by {self.path / CA}: renew it"
+        return _dated(listed, cert, now_s, fault)
+
+
+def _check_name(name: str) -> None:
+    """InvalidError: it can't be a folder's name and a certificate's common name."""
+    if name in _TAKEN or len(name) > NAME_MAX or not _NAME.fullmatch(name):
+        raise InvalidError([name_fault(name)])
+
+
+def _of_pair(pair: Pair, authority: _Authority) -> Mapping[str, tuple[bytes, int]]:
+    """The certificate comes last: what is to be renewed is read from it, should the renewal be cut short."""
+    return _files({CA: authority.trusted, KEY: pair.key_pem, CERT: pair.cert_pem})
+
+
+def _files(contents: Mapping[str, bytes]) -> Mapping[str, tuple[bytes, int]]:
+    return {name: (data, MODES[name]) for name, data in contents.items()}
+
+
+def _told_of(path: Path, act: Callable[[], Wanted]) -> Wanted:
+    """What `act` gives, with the file's name in its faults."""
+    try:
+        return act()
+    except InvalidError as error:
+        raise InvalidError([replace(fault, file=str(path)) for fault in error.faults]) from error
+
+
+def _dated(listed: Listed, cert: x509.Certificate, now_s: float, fault: str) -> Listed:
+    begins_s, ends_s = cert.not_valid_before_utc.timestamp(), cert.not_valid_after_utc.timestamp()
+    state = "broken" if fault else "expired" if ends_s <= now_s else "early" if begins_s > now_s else "valid"
+    soon = "ends soon" if ends_s - now_s < min(SOON_S, (ends_s - begins_s) / 3) else ""
+    told = fault or {"expired": f"since {day(ends_s)}", "early": f"valid from {day(begins_s)} on"}.get(state, soon)
+    serial = f"{cert.serial_number:x}"
+    return replace(listed, serial=serial, begins_s=begins_s, ends_s=ends_s, state=state, fault=told)
+
+
+# --- Whether the certificates that engines are shown are for clients: no engine takes another, and it does not say why.
+
+
+def check_for_clients(cluster: str, path: str) -> None:
+    """RefusedError for a certificate that is for servers alone. What else may be wrong with the file is told of the
+    engine, and may be mended while skep runs."""
+    try:
+        shown = read_certs(Path(path).read_bytes())[0]
+    except (OSError, ValueError):
+        return
+    if not is_for(shown, Use.CLIENT):
+        raise RefusedError(
+            f"cluster {cluster}: the certificate {path} is for servers alone (its extended key usage lacks "
+            "clientAuth), and engines take none but those for clients: `skep certs client NAME` makes one, and "
+            "`skep certs server NAME --also-client`, with --force over an older one, makes one for both"
+        )

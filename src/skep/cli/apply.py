@@ -1,0 +1,392 @@
+"""Apply, plan, delete, submit."""
+
+from __future__ import annotations
+
+# pathlib would take longer to load than all the rest.
+# ruff: noqa: PTH110, PTH112, PTH122, PTH123
+import os
+import sys
+
+from skep.cli import tables
+from skep.cli.http import quoted, write_json
+from skep.cli.output import INDENT, Failure, Refusal, emit, plain, show
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from typing import Any
+
+    from skep.cli.client import Client
+
+    Told = Mapping[str, Any]
+
+
+# --- What a command changes, fields and members: printed as lines before and after it, and waited for.
+
+MEMBERS_MAX = 10
+"""Members that are named in one line; `-o json` has all."""
+
+UNLESS_FOUND = " (fewer if some still run from a lost state)"
+"""Apply stores a new key without asking an engine for its members; plan does ask."""
+
+
+def reasoned(body: dict[str, Any], why: str, if_generation: int | None = None) -> dict[str, Any]:
+    """The body, with why it is sent and on which condition, where either was said."""
+    condition = {} if if_generation is None else {"ifGeneration": if_generation}
+    return {**body, **condition, "why": why} if why else {**body, **condition}
+
+
+def asked(path: str, why: str, *others: str) -> str:
+    """The path of a request that has no body: why it is sent stands behind it, as do its `others`."""
+    query = "&".join(part for part in (*others, f"why={quoted(why)}" if why else "") if part)
+    return f"{path}?{query}" if query else path
+
+
+def report_changes(
+    client: Client,
+    changes: Sequence[Mapping[str, Any]],
+    wait: bool,
+    timeout_s: float,
+    form: str,
+    nothing: str = "Nothing was changed: the files hold no spec.",
+    *,
+    count: bool = False,
+    summed: bool = False,
+) -> None:
+    """Print what was stored at once, and below each what became other; then wait for it, if asked to: with `count` for
+    nothing but how many there are. `summed`: with the totals at the end."""
+    emit(changes, form, lambda: _with_details(show(tables.changes(changes), nothing), changes, summed))
+    if wait:
+        from skep.cli.wait import goals, wait_for  # noqa: PLC0415 - most don't wait
+
+        wait_for(client, goals(changes, count), timeout_s)
+
+
+def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], summed: bool) -> list[str]:
+    """The header, then the line of each change with what became other below it: a spec that leaves out what the last
+    one said takes it back, and whoever wrote it may have meant to change one thing alone."""
+    header, *told = lines
+    below = [line for row, one in zip(told, changes, strict=True) for line in (row, *details(one))]
+    is_other = any(one["change"] != "unchanged" for one in changes)
+    is_new = any(one["change"] == "created" and one.get("effects") for one in changes)
+    return [header, *below, *([total(changes) + UNLESS_FOUND * is_new] if summed and is_other else [])]
+
+
+def details(one: Told) -> list[str]:
+    """Each field that becomes other, then what is created, replaced and removed for it, and what runs on. An older
+    server may not tell."""
+    effects = [_effect(**effect) for effect in one.get("effects", ())] if one["change"] != "unchanged" else []
+    return [f"{INDENT}{plain(text)}" for text in (*one.get("changed", ()), *effects)]
+
+
+def total(found: Sequence[Told]) -> str:
+    """`Total: 2 configured, 1 unchanged; 3 machines to replace, their disks will be deleted`."""
+    changes: dict[str, int] = {}
+    effects: dict[tuple[str, str, bool], int] = {}
+    order = ("create", "replace", "remove", "move", "resolve")
+    for one in found:
+        changes[one["change"]] = changes.get(one["change"], 0) + 1
+        for effect in one.get("effects", ()) if one["change"] != "unchanged" else ():
+            if effect["effect"] != "keep":
+                kind = (effect["effect"], effect["what"], effect["disks"])
+                effects[kind] = effects.get(kind, 0) + effect["count"]
+    told = [
+        _effect(*kind[:2], count, kind[2])
+        for kind, count in sorted(effects.items(), key=lambda item: order.index(item[0][0]))
+    ]
+    return "Total: " + "; ".join([", ".join(f"{count} {change}" for change, count in changes.items()), *told])
+
+
+def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[str] = ()) -> str:
+    """`3 machines to replace, their disks will be deleted: m1, m2, m3`."""
+    subject = f"{count} {what}" if count == 1 else f"{count} {what}s"
+    if effect == "keep":
+        return f"{subject} {'runs' if count == 1 else 'run'} on without a restart"
+    if effect == "move":
+        return f"{subject} to replace where the node no longer fits"
+    if effect == "resolve":
+        return f"{subject} to replace if the tag points to a new image"
+    gone = ", its disk will be deleted" if count == 1 else ", their disks will be deleted"
+    named = [*members]
+    names = ", ".join(named[:MEMBERS_MAX]) + (", …" if len(named) > MEMBERS_MAX else "")
+    return f"{subject} to {effect}{gone if disks else ''}" + (f": {names}" if names else "")
+
+
+# --- What people wrote, unparsed: `-f FILE`, `-f FOLDER`, `-f -`.
+
+SUFFIXES = (".yaml", ".yml", ".json")
+STDIN = "standard input"
+"""What `-` is called where something is wrong in it."""
+
+
+def read_files(names: Sequence[str]) -> list[dict[str, str]]:
+    """Each file as the API takes it, once. A folder gives its own specs in order of their names, no others'."""
+    named = list(dict.fromkeys(names))
+    missing = [name for name in named if name != "-" and not os.path.exists(name)]
+    if missing:
+        raise Failure(f"no such file or folder: {', '.join(missing)}")
+    return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
+
+
+def _expand(name: str) -> Iterator[str]:
+    if name == "-" or not os.path.isdir(name):
+        yield name
+        return
+    found = _specs(name)
+    if not found:
+        raise Failure(f"{name} holds no {', no '.join('*' + suffix for suffix in SUFFIXES)}")
+    yield from found
+
+
+def _specs(folder: str) -> list[str]:
+    try:
+        with os.scandir(folder) as entries:
+            return sorted(one.path for one in entries if os.path.splitext(one.name)[1] in SUFFIXES and one.is_file())
+    except OSError as error:
+        raise Failure(f"can't read {error.filename or folder}: {error.strerror}") from error
+
+
+def _read(name: str) -> dict[str, str]:
+    called = STDIN if name == "-" else name
+    try:
+        return {"name": called, "text": _bytes(name).decode()}
+    except OSError as error:
+        raise Failure(f"can't read {called}: {error.strerror}") from error
+    except UnicodeDecodeError as error:
+        raise Failure(f"{called} is not UTF-8 text: {error.reason} at byte {error.start}") from error
+
+
+def _bytes(name: str) -> bytes:
+    if name == "-":
+        if sys.stdin is None:
+            raise Failure(f"can't read {STDIN}: it is closed")
+        return sys.stdin.buffer.read()
+    with open(name, "rb") as file:
+        return file.read()
+
+
+# --- `apply`, `plan`, `delete` and `group commit`: what works on files.
+
+
+def apply(
+    client: Client,
+    names: tuple[str, ...],
+    adopt: bool,
+    resolve: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Make it as the files say.
+
+    Groups of machines and workloads may come at once and in any order. It returns once all is stored;
+    --wait stays until all is done.
+
+    \b
+    Examples:
+      skep apply -f quickstart.yaml --wait
+      skep apply -f groups/ -f web.json --why "more room for the sale"
+      cat web.yaml | skep apply -f -
+      skep apply -f web.yaml --if-generation 4
+    """
+    body = {"files": read_files(names), "adopt": adopt, "resolve": resolve}
+    changes = client.post("/v1/apply", reasoned(body, why, if_generation))
+    report_changes(client, changes, wait, timeout_s, form, summed=True)
+
+
+def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str) -> int:
+    """Show what apply would do, to what and why. Changes nothing.
+
+    Exits 0 when nothing would change, 1 when something would, 255 on errors.
+
+    \b
+    Examples:
+      skep plan -f quickstart.yaml
+      skep plan -f groups/ -o json
+      skep plan -f web.yaml --adopt
+    """
+    plans = _planned(client, {"files": read_files(names), "adopt": adopt, "resolve": resolve}, form)
+    return 1 if any(one["change"] != "unchanged" or one["actions"] for one in plans) else 0
+
+
+def delete(
+    client: Client,
+    names: tuple[str, ...],
+    cascade: bool,
+    orphan: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Remove what the files name.
+
+    Workloads go first, then workers, then managers. With --orphan their members stay as they are, and nobody keeps them
+    from then on: free does the same for one name.
+
+    \b
+    Examples:
+      skep delete -f quickstart.yaml --wait
+      skep delete -f managers.yaml --cascade
+      skep delete -f web.yaml --orphan
+    """
+    body = {"files": read_files(names), "cascade": cascade, "orphan": orphan}
+    changes = client.post("/v1/delete", reasoned(body, why, if_generation))
+    nothing = "There was nothing to remove: none of what the files name is there."
+    report_changes(client, changes, wait, timeout_s, form, nothing)
+
+
+def commit(
+    client: Client,
+    kind: str,
+    file: str,
+    pretend: bool,
+    adopt: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Make groups of machines as a file says.
+
+    As apply, but of one file or - for stdin, that holds nothing but groups. --pretend shows what it would do.
+
+    \b
+    Examples:
+      skep group commit workers.json --pretend
+      skep group commit workers.json --wait
+    """
+    body = {"files": read_files([file]), "kind": kind}
+    store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
+
+
+def store(
+    client: Client,
+    body: dict[str, Any],
+    pretend: bool,
+    adopt: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Apply the body's files, or only print the plan of that."""
+    if pretend:
+        _planned(client, {**body, "adopt": adopt}, form)
+        return
+    changes = client.post("/v1/apply", reasoned({**body, "adopt": adopt}, why, if_generation))
+    report_changes(client, changes, wait, timeout_s, form, summed=True)
+
+
+def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
+    # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
+    plans: list[dict[str, Any]] = client.post("/v1/plan", {k: v for k, v in body.items() if v is not False})
+    emit(plans, form, lambda: _plan_lines(plans))
+    return plans
+
+
+def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
+    """Below the lines of each key what changes of it, and the totals at the end."""
+    header, *rows = show(tables.plans(plans), "Nothing would change: the files hold no spec.")
+    lines = [header]
+    for one in plans:
+        count = max(1, len(one["actions"]) + len(one["notes"]))
+        lines += [*rows[:count], *details(one)]
+        rows = rows[count:]
+    return [*lines, total(plans)] if plans else lines
+
+
+# --- `workload submit`: a workload of a file, or of what the command line says.
+
+
+TYPED = "the command line"
+"""What the file is called that nobody wrote."""
+
+_OPTIONS = (
+    ("Name: ", "NAME: "),
+    ("Image: ", "--image: "),
+    ("Count: ", "--count: "),
+    ("Cluster: ", "--cluster: "),
+    ("Env", "--env: Env"),
+    ("Ports", "--publish: Ports"),
+    ("", f"{TYPED}: "),
+)
+"""How a part of the spec is named to who typed it as an option."""
+
+
+def submit(
+    client: Client,
+    source: str,
+    image: str | None,
+    count: int | None,
+    cluster: str | None,
+    environment: tuple[str, ...],
+    ports: tuple[str, ...],
+    pretend: bool,
+    adopt: bool,
+    resolve: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Run containers: N of an image.
+
+    As a file or - for stdin says, which holds nothing but workloads; or, with --image, under this NAME.
+
+    \b
+    Examples:
+      skep workload submit web.json --wait
+      skep workload submit web --image nginx --count 5
+      skep workload submit web --image nginx --publish 80 --env GREETING=hello
+      skep workload submit web.json --resolve --why "nginx:latest was pushed anew"
+    """
+    options = {"--count": count, "--cluster": cluster, "--env": environment, "--publish": ports}
+    if image is None:
+        alone = [flag for flag, value in options.items() if value not in {None, ()}]
+        if alone:
+            raise Failure(f"{', '.join(alone)} need --image: a file says for itself how it is run")
+        files = _files(source)
+    else:
+        files = [{"name": TYPED, "text": _spec(source, image, count, cluster, environment, ports)}]
+    try:
+        asked = {"resolve": True} if resolve else {}
+        body = {"files": files, "kind": "workload", **asked}
+        store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
+    except Refusal as error:
+        raise Failure(typed(str(error))) from error
+
+
+def typed(faults: str) -> str:
+    """Faults of what was typed, by the options and without a line, for there is but one."""
+    for part, option in _OPTIONS:
+        faults = faults.replace(f"{TYPED}:1: {part}", option)
+    return faults
+
+
+def _files(source: str) -> list[dict[str, str]]:
+    try:
+        return read_files([source])
+    except Failure as error:
+        raise Failure(f"{error}; without a file: skep workload submit NAME --image IMAGE") from error
+
+
+def _spec(
+    name: str, image: str, count: int | None, cluster: str | None, environment: tuple[str, ...], ports: tuple[str, ...]
+) -> str:
+    """The workload as people write it; faults in its parts are the server's to find."""
+    parts = {
+        "Name": name,
+        "Image": image,
+        "Count": 1 if count is None else count,
+        "Cluster": cluster,
+        "Env": list(environment),
+        "Ports": list(ports),
+    }
+    return write_json({part: value for part, value in parts.items() if value not in (None, [])})

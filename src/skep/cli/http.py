@@ -1,0 +1,190 @@
+"""Http."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    Scan = Callable[[str, int], tuple[Any, int]]
+    Encode = Callable[[object, int], tuple[str, ...]]
+
+
+# --- JSON with the parts in C that `json` is made of.
+#
+# `json` itself compiles patterns for its other parts when it is loaded, which takes a third of the time of a command.
+
+CONSTANTS = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
+
+
+class _Rules:
+    """How to read: as `json.loads` without options."""
+
+    strict = True
+    object_hook = object_pairs_hook = None
+    parse_float, parse_int, parse_constant = float, int, CONSTANTS.__getitem__
+
+
+def _scanner() -> Scan | None:
+    """None where this Python has no such thing, or it wants to be made otherwise."""
+    try:
+        from _json import make_scanner  # noqa: PLC0415
+
+        return make_scanner(_Rules)  # type: ignore[arg-type]
+    except (ImportError, AttributeError, TypeError):
+        return None
+
+
+def _encoder() -> Encode | None:
+    try:
+        from _json import encode_basestring_ascii, make_encoder  # noqa: PLC0415
+
+        return make_encoder({}, _refuse, encode_basestring_ascii, None, ": ", ", ", False, False, True)
+    except (ImportError, AttributeError, TypeError):
+        return None
+
+
+def _refuse(value: object) -> object:
+    raise TypeError(f"{type(value).__name__} has no JSON")
+
+
+def read_json(text: bytes, scanner: Callable[[], Scan | None] = _scanner) -> Any:
+    """What json.loads gives; ValueError: it is no JSON."""
+    scan = scanner()
+    if scan is None:
+        from json import loads  # noqa: PLC0415
+
+        return loads(text)
+    whole = text.decode().strip(" \t\r\n")
+    try:
+        value, end = scan(whole, 0)
+    except (StopIteration, SystemError) as error:  # the scanner's own error is in `json`, which is not loaded
+        raise ValueError("it is no JSON") from error
+    if end != len(whole):
+        raise ValueError("something stands behind the JSON")
+    return value
+
+
+def write_json(value: object, encoder: Callable[[], Encode | None] = _encoder) -> str:
+    """What json.dumps gives, in one line."""
+    encode = encoder()
+    if encode is None:
+        from json import dumps  # noqa: PLC0415
+
+        return dumps(value)
+    return "".join(encode(value, 0))
+
+
+# --- As much of HTTP/1.1 as one request to our own server needs, apart from any socket.
+
+READ_BYTES = 1 << 16
+HEAD_BYTES_MAX = 1 << 16
+"""A head is a few hundred bytes; what sends more is not our server."""
+ANSWER_BYTES_MAX = 1 << 28
+"""Ten thousand workloads with all that is told of each; what sends more may never end."""
+
+UNRESERVED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~")
+"""What stands for itself in a URL (RFC 3986)."""
+
+
+class AnswerError(Exception):
+    """What came is no whole HTTP answer."""
+
+
+def quoted(text: str) -> str:
+    """It as a part of a URL, any byte of it."""
+    raw = text.encode(errors="surrogateescape")
+    return "".join(chr(one) if one in UNRESERVED else f"%{one:02X}" for one in raw)
+
+
+def write_request(method: str, path: str, body: object = None) -> bytes:
+    """A request that asks to close the connection after it; a body is sent as JSON."""
+    head = f"{method} {path} HTTP/1.1\r\nHost: skep\r\nAccept: application/json\r\nConnection: close\r\n"
+    if body is None:
+        return f"{head}\r\n".encode("ascii")
+    content = write_json(body).encode("ascii")
+    head += f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n\r\n"
+    return head.encode("ascii") + content
+
+
+def read_answer(receive: Callable[[int], bytes]) -> tuple[int, bytes]:
+    """Status and body of the answer that `receive` gives piece by piece, empty at its end. AnswerError: it is none."""
+    source = _Source(receive)
+    try:
+        first, *lines = source.until(b"\r\n\r\n").split(b"\r\n")
+        protocol, status, *_ = first.split(b" ", 2)
+        if not protocol.startswith(b"HTTP/1."):
+            raise ValueError
+        return int(status), _body(source, dict(map(_header, lines)))
+    except ValueError as error:
+        raise AnswerError(str(error) or "it does not speak HTTP") from error
+
+
+def _header(line: bytes) -> tuple[bytes, bytes]:
+    name, _, value = line.partition(b":")
+    return name.strip().lower(), value.strip().lower()
+
+
+def _body(source: _Source, headers: dict[bytes, bytes]) -> bytes:
+    if headers.get(b"transfer-encoding") == b"chunked":
+        return _chunks(source)
+    length = headers.get(b"content-length")
+    return source.rest() if length is None else source.take(int(length))
+
+
+def _chunks(source: _Source) -> bytes:
+    """Each piece behind its length in hexadecimal; the last one is empty, and trailers behind it are of no use."""
+    found = []
+    while size := int(source.until(b"\r\n").split(b";")[0], 16):
+        found.append(source.take(size))
+        source.take(2)
+    return b"".join(found)
+
+
+class _Source:
+    """The bytes to come, in the portions that the reader wants."""
+
+    def __init__(self, receive: Callable[[int], bytes]) -> None:
+        self._receive = receive
+        self._held = b""
+        self._received = 0
+
+    def until(self, mark: bytes) -> bytes:
+        """What stands before `mark`, which is left behind."""
+        while mark not in self._held:
+            if len(self._held) > HEAD_BYTES_MAX:
+                raise ValueError("its head has no end")
+            self._held += self._more()
+        found, _, self._held = self._held.partition(mark)
+        return found
+
+    def take(self, size: int) -> bytes:
+        if size < 0:
+            raise ValueError("it has a negative length")
+        parts, held = [self._held], len(self._held)
+        while held < size:
+            parts.append(self._more())
+            held += len(parts[-1])
+        whole = b"".join(parts)
+        self._held = whole[size:]
+        return whole[:size]
+
+    def rest(self) -> bytes:
+        parts = [self._held]
+        while more := self._next():
+            parts.append(more)
+        return b"".join(parts)
+
+    def _more(self) -> bytes:
+        more = self._next()
+        if not more:
+            raise ConnectionResetError("the answer ended early")
+        return more
+
+    def _next(self) -> bytes:
+        more = self._receive(READ_BYTES)
+        self._received += len(more)
+        if self._received > ANSWER_BYTES_MAX:
+            raise ValueError(f"its answer is longer than {ANSWER_BYTES_MAX >> 20} MiB")
+        return more

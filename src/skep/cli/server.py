@@ -1,0 +1,274 @@
+"""Serve, config check, down, systemd-unit."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any
+
+import click
+
+from skep.cli.apply import read_files
+from skep.cli.client import Client, socket_path
+from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
+
+# --- `serve`: the one command that is the server. Its flags are the table in skep.settings, read when they are needed.
+
+Flag = str | tuple[str, ...] | None
+"""What a flag of the settings is given as: None or empty when it is not."""
+
+
+def flags() -> list[click.Parameter]:
+    """A flag for each setting; each may also stand in the environment or in the file."""
+    from skep.settings import SETTINGS  # noqa: PLC0415 - only those who serve need them
+
+    return [
+        click.Option([row.flag, row.name], help=_help(row), metavar=_metavar(row), multiple=row.repeated)
+        for row in SETTINGS
+    ]
+
+
+def _metavar(setting: Any) -> str:
+    return str(setting.unit if setting.repeated else setting.type.__name__.upper())
+
+
+def _help(setting: Any) -> str:
+    unit = " s" if setting.unit == "s" else ""
+    often = " May be repeated." if setting.repeated else ""
+    return f"{setting.reason}{often} [env: {setting.env}; default: {setting.shown_default}{unit}]"
+
+
+def serve(**flags: Flag) -> None:
+    """Run the controller until stopped.
+
+    It keeps everything as it was applied. A second one on the same state directory is refused, and told who holds it.
+
+    \b
+    Examples:
+      skep serve
+      skep serve --state-dir /srv/skep
+    """
+    from skep.daemon import serve as run  # noqa: PLC0415 - a second of imports that no client needs
+
+    with ServerErrors():
+        run(settings_of(flags))
+
+
+def settings_of(flags: Mapping[str, Flag]) -> Any:
+    """The Settings that these flags, this environment and the file make."""
+    from skep.settings import load  # noqa: PLC0415
+
+    return load(given(flags), os.environ)
+
+
+def given(flags: Mapping[str, Flag]) -> dict[str, Any]:
+    """Only those flags that were given."""
+    return {name: value for name, value in flags.items() if value is not None and value != ()}
+
+
+# --- `config check`: whether the settings and the specs would be taken, before anybody takes them.
+
+DEFAULT = "default"
+
+
+def check(names: tuple[str, ...], form: str, **flags: Flag) -> None:
+    """Check the settings that `serve` would run with, and with -f also specs. Changes nothing.
+
+    Every fault is told at once, and it exits 1. Else it shows what was set and where; -o wide shows all settings.
+    Specs are read here, and by the server where one answers: it also knows what the plugins take.
+
+    \b
+    Examples:
+      skep config check
+      skep config check -o wide --parallel 20
+      skep config check -f groups/ -f web.json
+    """
+    faults: list[str] = []
+    settings = _tried(lambda: settings_of(flags), faults)
+    keys, asked = _checked_specs(names, str(settings.socket) if settings else socket_path(None, None), faults)
+    if faults:
+        raise Failure("\n".join(([f"{len(faults)} faults:"] if len(faults) > 1 else []) + faults))
+    rows = _origins(settings, flags)
+    found = {
+        "settings": [{"name": name, "value": value, "from": origin} for name, value, origin in rows],
+        "specs": keys,
+        "asked": asked,
+    }
+    emit(
+        found, form, lambda: _lines(rows if form == "wide" else [row for row in rows if row[2] != DEFAULT], keys, asked)
+    )
+
+
+def _tried(act: Callable[[], Any], faults: list[str]) -> Any:
+    """What `act` gives; None where it tells faults, which are added."""
+    try:
+        return act()
+    except Exception as error:
+        texts = [str(error)] if isinstance(error, Failure) else texts_of(error)
+        if texts is None:
+            raise
+        faults += [line for text in texts for line in text.splitlines()]
+        return None
+
+
+def _checked_specs(names: tuple[str, ...], socket: str, faults: list[str]) -> tuple[list[str], bool]:
+    """The keys that the files hold, and whether a server was asked. It finds again what is wrong in the files alone."""
+    if not names:
+        return [], False
+    files = _tried(lambda: read_files(names), faults)
+    keys = _tried(lambda: _parsed(files), faults) if files is not None else None
+    if keys is None:
+        return [], False
+    try:
+        return Client(socket).post("/v1/check", {"files": files}), True
+    except NoServer:
+        return keys, False
+    except Refusal as error:
+        faults += str(error).splitlines()[1 if error.faults > 1 else 0 :]
+    except Failure as error:
+        faults.append(str(error))
+    return [], True
+
+
+def _parsed(files: list[dict[str, str]]) -> list[str]:
+    from skep.specs.parse import SourceFile, parse  # noqa: PLC0415 - half a second of imports
+
+    sources = [SourceFile(file["name"], file["text"]) for file in files]
+    return [str(one.spec.key) for one in parse(sources, asked=True)]
+
+
+def _origins(settings: Any, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
+    """Name, value and where it comes from, for every setting."""
+    from skep.settings import SETTINGS  # noqa: PLC0415
+
+    flagged, filed = given(flags), _in_file(str(settings.config))
+    rows = []
+    for row in SETTINGS:
+        value = getattr(settings, row.name)
+        in_file = bool(value) and "clusters" in filed if row.repeated else row.name in filed
+        places = ((row.name in flagged, row.flag), (os.environ.get(row.env), row.env), (in_file, str(settings.config)))
+        found = [place for is_given, place in places if is_given] or [DEFAULT]
+        # What may be repeated is gathered from all places; of the others, the first one wins.
+        rows.append((row.name, _shown(value), ", ".join(found) if row.repeated else found[0]))
+    return rows
+
+
+def _in_file(config: str) -> frozenset[str]:
+    from pathlib import Path  # noqa: PLC0415
+    from tomllib import loads  # noqa: PLC0415
+
+    file = Path(config)
+    return frozenset(loads(file.read_text(encoding="utf-8"))) if file.exists() else frozenset()
+
+
+def _shown(value: object) -> str:
+    return " ".join(map(str, value)) if isinstance(value, tuple) else str(value)
+
+
+def _lines(rows: list[tuple[str, str, str]], keys: list[str], asked: bool) -> list[str]:
+    lines = show(Table(("SETTING", "VALUE", "FROM"), tuple(rows)), "The settings are fine: all are defaults.")
+    if not keys:
+        return lines
+    by = "" if asked else " as far as can be told without a server"
+    return [*lines, "", f"The specs are fine{by}: {', '.join(keys)}."]
+
+
+# --- `systemd-unit`: what makes skep start with its host.
+
+UNIT = """\
+# Written by `skep systemd-unit`.
+[Unit]
+Description=skep keeps Docker Swarms and containers as they are described
+Wants=network-online.target
+After=network-online.target docker.service
+# It waits for what is not there yet, as often as it takes.
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+ExecStart={command}
+Restart=on-failure
+RestartSec=5
+UMask=0077
+TimeoutStopSec=20
+
+[Install]
+WantedBy={target}
+"""
+
+CHOOSES_ENGINE = ("DOCKER_HOST", "DOCKER_CONTEXT")
+"""As docker's client does; --engine goes before both."""
+
+OF_OTHERS = ("DOCKER_CONFIG", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH", "INFRAKIT_PLUGINS_DIR")
+"""Variables of docker and InfraKit that `serve` reads too, and has no flags for."""
+
+
+def systemd_unit(**flags: Flag) -> None:
+    """Print a systemd unit that runs `skep serve` with these flags from boot on.
+
+    The flags are checked as `serve` does it, and those that were given are in the unit. The environment is not: what it
+    says now counts for the check alone, and what it sets is told on standard error.
+
+    \b
+    Examples:
+      skep systemd-unit > /etc/systemd/system/skep.service
+      systemctl daemon-reload && systemctl enable --now skep
+      skep systemd-unit --cluster edge=ssh://root@edge-1,ssh://root@edge-2
+    """
+    from skep.settings import SETTINGS  # noqa: PLC0415 - only those who serve need them
+
+    with ServerErrors():
+        settings = settings_of(flags)
+    words = [str(Path(sys.argv[0]).absolute()), "serve"]
+    values = given(flags)
+    for setting in SETTINGS:
+        value = values.get(setting.name, ())
+        for one in value if isinstance(value, tuple) else (value,):
+            words += [setting.flag, _from_anywhere(one, setting.unit)]
+    own = {row.env: row.flag for row in SETTINGS if row.name not in values}
+    instead = own | ({} if settings.engine else dict.fromkeys(CHOOSES_ENGINE, "--engine"))
+    instead |= {name: f"a line Environment={name}=… in it" for name in OF_OTHERS}
+    for name, would_be in instead.items():
+        if os.environ.get(name):
+            sys.stderr.write(f"skep: {name} is set here and not in the unit; {would_be} would be\n")
+    target = "multi-user.target" if settings.state_dir == Path("/var/lib/skep") else "default.target"
+    say(*UNIT.format(command=" ".join(map(quoted, words)), target=target).splitlines())
+
+
+def _from_anywhere(word: str, unit: str) -> str:
+    """With whole paths: systemd runs it in another folder, and expands no ~."""
+    before, _, path = ("", "", word) if unit == "path" else word.partition("=")
+    if not path or unit not in {"path", "NAME=FOLDER"}:
+        return word
+    whole = Path(path).expanduser().absolute()
+    return f"{before}={whole}" if before else str(whole)
+
+
+def quoted(word: str) -> str:
+    """A word of a systemd command line (systemd.service(5)): specifiers and variables doubled, quoted where needed."""
+    plain = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("$", "$$")
+    return f'"{plain}"' if plain != word or not word or any(one.isspace() or one == "'" for one in word) else plain
+
+
+# --- `down`: everything of this controller, taken back without a server.
+
+
+def down(form: str, **flags: Flag) -> None:
+    """Remove all that is this controller's.
+
+    Every machine, network, volume, container and service is found by its labels, on this host's engine and on the
+    clusters of the settings, and all specs are forgotten. Nothing is removed while one of the engines is silent.
+    Refused while a server runs on the state directory, for it would make them again.
+
+    \b
+    Example:
+      skep down
+    """
+    from skep.daemon import tear_down  # noqa: PLC0415 - a second of imports that no client needs
+
+    with ServerErrors():
+        removed = tear_down(settings_of(flags))
+    table = Table(("REMOVED",), tuple((one,) for one in removed))
+    emit(list(removed), form, lambda: show(table, "There was nothing to remove."))

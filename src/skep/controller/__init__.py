@@ -1,0 +1,1 @@
+"""The control plane: accepts specs, runs the reconcile loop, and acts through backends."""

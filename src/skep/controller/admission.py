@@ -1,0 +1,461 @@
+"""What is refused before a spec is stored."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+from skep.controller.clusters import ClusterBook, Topology
+from skep.controller.engines import EngineBook
+from skep.controller.machine_identity import GROUP_TAG
+from skep.controller.repository import Catalog
+from skep.model.engine import ClusterKind
+from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RefusedError, SkepError
+from skep.model.machine import InstanceDescription
+from skep.model.plan import ActionKind
+from skep.model.spec import GroupSpec, Key, Kind, Spec
+from skep.model.state import Record, Role
+from skep.planner.docker_limits import faults_on
+from skep.ports import Places, Plugins, can
+from skep.specs.canonical import to_json
+from skep.specs.parse import ParsedSpec
+from skep.store.documents import SpecDocument, is_unknown, spec_of
+
+# --- Which Swarms there are, and which of them machines have joined: told by the tag that their flavor gave them.
+
+SWARM_TAG = "swarm-id"
+"""The ID of the Swarm that a machine was made for (infrakit-compat.md 4.1); who founds one has none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Homes:
+    """`ids`: the Swarm of each cluster by the cluster's name, empty where none is formed. `unheard`: clusters of the
+    settings that have not answered yet. `before`, `after`: the cluster of the group's workers under the spec of before
+    and under the new one; empty where they join none of these, or it can't be told."""
+
+    ids: Mapping[str, str]
+    unheard: Sequence[str]
+    before: str
+    after: str
+
+    def left(self, machines: Sequence[InstanceDescription]) -> frozenset[str]:
+        """The Swarms that some of these machines have joined and that are not the one that they shall be in."""
+        joined = {machine.tags.get(SWARM_TAG, "") for machine in machines}
+        return frozenset(joined - {"", self.ids.get(self.after, "")})
+
+    def unsure(self, machines: Sequence[InstanceDescription]) -> bool:
+        """Whether no tag tells of some of them what they joined."""
+        return any(SWARM_TAG not in machine.tags for machine in machines)
+
+    def names(self, swarms: frozenset[str]) -> Sequence[str]:
+        """The clusters that these Swarms are of; those that are gone have none."""
+        return sorted(name for name, id in self.ids.items() if id in swarms)
+
+    @property
+    def leaves(self) -> str:
+        """The cluster of workers that are not listed, or bear no tag that tells, where they shall be in another one."""
+        id = self.ids.get(self.before, "")
+        return self.before if id and id != self.ids.get(self.after, "") else ""
+
+
+class Finder:
+    """Asks those clusters of the settings that are due."""
+
+    def __init__(self, catalog: Catalog, topology: Topology, clusters: ClusterBook, static: EngineBook) -> None:
+        self._catalog, self._topology, self._clusters, self._static = catalog, topology, clusters, static
+
+    async def homes(self, old: GroupSpec, new: GroupSpec) -> Homes:
+        """For a group that has one spec and is to have another."""
+        documents = await self._catalog.list()
+        names = self._topology.names(documents)
+        ids = dict(zip(names, await asyncio.gather(*(self._id(name) for name in names)), strict=True))
+        before, after = (self._topology.place_of(spec, documents) for spec in (old, new))
+        return Homes(
+            {name: id for name, id in ids.items() if id is not None},
+            [name for name, id in ids.items() if id is None],
+            before.cluster if before.role is Role.WORKER else "",
+            after.cluster if after.role is Role.WORKER else "",
+        )
+
+    async def _id(self, name: str) -> str | None:
+        try:
+            return (await self._clusters.state(name)).id
+        except NotReadyError:
+            is_unheard = self._static.has(name) and self._static.known(name).kind is ClusterKind.UNKNOWN
+            return None if is_unheard else ""
+
+
+# --- What a group was before a spec of its name comes in, and which machines of it there are.
+
+ReadRecord = Callable[[Key], Awaitable[Record]]
+"""What is on the books of a key; UnavailableError before the controllers run."""
+
+
+@dataclass(frozen=True, slots=True)
+class Before:
+    """`freed`: it is not looked after, and a spec of its name takes back the machines that there are."""
+
+    document: SpecDocument
+    spec: GroupSpec
+    freed: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Present:
+    """`making`: some are on their way and need not be listed yet. `silent`: why nobody knows what there is, in the
+    words of who was asked; empty where it is known."""
+
+    listed: Sequence[InstanceDescription] = ()
+    making: bool = False
+    silent: str = ""
+
+    @property
+    def any(self) -> bool:
+        """Whether there are some, or may be."""
+        return bool(self.listed or self.making or self.silent)
+
+
+class Lookout:
+    """Asks the plugin that a group had, whichever the new spec names."""
+
+    def __init__(self, catalog: Catalog, plugins: Plugins, record: ReadRecord) -> None:
+        self._catalog, self._plugins, self._record = catalog, plugins, record
+
+    async def before(self, key: Key) -> Before | None:
+        """None where there was no group of this name, or nothing of it is left."""
+        document = await self._catalog.get(key)
+        freed = document is None
+        document = document or await self._catalog.before(key)
+        if document is not None and is_unknown(document):
+            return None
+        spec = spec_of(document.spec) if document is not None else None
+        return Before(document, spec, freed) if document is not None and isinstance(spec, GroupSpec) else None
+
+    async def present(self, before: Before) -> Present:
+        """Who frees a group lets go of what is on its way, too."""
+        making = not before.freed and await self._is_making(before.spec.key)
+        try:
+            plugin = self._plugins.instance(before.spec.instance.plugin)
+            return Present(await plugin.describe({GROUP_TAG: before.spec.id}), making)
+        except SkepError as error:
+            return Present(making=making, silent=str(error))
+
+    async def _is_making(self, key: Key) -> bool:
+        entries = (await self._record(key)).ledger.entries
+        return any(entry.kind is ActionKind.CREATE for entry in entries)
+
+
+# --- Machines that nobody would look after any more under another spec of their group: that spec is refused.
+
+
+class LeftBehind:
+    """Asks for machines only where the plugin, or what its flavor says of a Swarm, is another than before."""
+
+    def __init__(self, lookout: Lookout, finder: Finder, topology: Topology, plugins: Plugins) -> None:
+        self._lookout, self._finder, self._topology, self._plugins = lookout, finder, topology, plugins
+
+    async def refusals(self, spec: GroupSpec, before: Before) -> list[str]:
+        """What forbids that `spec` takes the place of what was there before."""
+        is_moved, leaves = self._is_moved(spec, before.spec), self._leaves(spec, before.spec)
+        if is_moved:
+            return _paused(before) or _unknown_to(spec, before, await self._lookout.present(before))
+        return await self._of_swarm(spec, before) if leaves else []
+
+    async def _of_swarm(self, spec: GroupSpec, before: Before) -> list[str]:
+        homes = await self._finder.homes(before.spec, spec)
+        if homes.leaves and (why := _paused(before)):
+            return why
+        present = await self._lookout.present(before)
+        return _undrained(before, present, homes, self._hosted(before.spec)) if present.any else []
+
+    def _leaves(self, spec: GroupSpec, old: GroupSpec) -> bool:
+        """Whether workers may have to leave their Swarm. What joins none has nothing to leave; of managers is told
+        elsewhere."""
+        membership = self._topology.membership(old)
+        if membership is None or membership.role is not Role.WORKER:
+            return False
+        return spec.flavor.plugin != old.flavor.plugin or membership != self._topology.membership(spec)
+
+    def _hosted(self, old: GroupSpec) -> bool:
+        membership = self._topology.membership(old)
+        return membership is not None and membership.elsewhere
+
+    def _is_moved(self, spec: GroupSpec, old: GroupSpec) -> bool:
+        """Names may be written with or without their prefix."""
+        if spec.instance.plugin == old.instance.plugin:
+            return False
+        try:
+            return self._plugins.instance(spec.instance.plugin) is not self._plugins.instance(old.instance.plugin)
+        except NotFoundError:
+            return True
+
+
+def _paused(before: Before) -> list[str]:
+    """While it is paused, machines are made of an older spec, also after the last one has gone."""
+    pause = before.document.paused
+    if pause is None or pause.automatic or before.document.removed:
+        return []
+    then = "apply it as it was and resume it first" if before.freed else "resume it first"
+    return [f"group {before.spec.id} is paused, and its machines follow a spec that this one does not fit: {then}"]
+
+
+def _unknown_to(spec: GroupSpec, before: Before, present: Present) -> list[str]:
+    """Only their own plugin knows the machines. Where it can't be asked, who has freed them has let go of them."""
+    group, old, new = spec.id, before.spec.instance.plugin, spec.instance.plugin
+    if present.silent and not before.freed:
+        return [
+            f"group {group} may have instances of plugin {old}, which {new} does not know, and it can't be asked: "
+            f"{present.silent}. Have {old} answer, or free the group, which leaves its machines as they are"
+        ]
+    if present.listed:
+        there = f"has {len(present.listed)} instances of plugin {old}"
+    elif present.making:
+        there = f"is getting instances of plugin {old}"
+    else:
+        return []
+    return [f"group {group} {there}, which {new} does not know: {way_out(before)}, or give the new one another ID"]
+
+
+def _undrained(before: Before, present: Present, homes: Homes, hosted: bool) -> list[str]:
+    """Under the new spec workers would count as those that have joined nothing, and go first: undrained, and with their
+    nodes left behind. Of a cluster that is gone they can't be drained anyway. `hosted`: they are on a Swarm that is no
+    cluster of ours."""
+    left = homes.left(present.listed)
+    names = homes.names(left)
+    if names:
+        there = f"in cluster {names[0]}"
+    elif homes.leaves and (present.making or present.silent or homes.unsure(present.listed)):
+        there = f"that may be in cluster {homes.leaves}" + (f" ({present.silent})" if present.silent else "")
+    elif left and hosted:
+        there = "in the Swarm of its Host"
+    elif left and homes.unheard:
+        there = f"that may be in cluster {homes.unheard[0]}, which does not answer"
+    else:
+        return []
+    return [
+        f"group {before.spec.id} has machines {there}. With this spec they would be destroyed without a drain, and "
+        f"their nodes left behind: {way_out(before)}, or give the new one another ID"
+    ]
+
+
+def way_out(before: Before) -> str:
+    """How the machines are let go in good order first."""
+    if before.freed:
+        return "apply it as it was before it was freed, and then remove it"
+    if before.document.removed:
+        return "apply it again when it is gone"
+    return "remove it first" if before.spec.allocation.logical_ids else "bring it to size 0, or remove it, first"
+
+
+# --- What is well-formed and would do harm to what is there: it is refused before anything of it is stored.
+
+_OTHER_NAME = "give the group another ID, or the cluster of the settings another name"
+
+_ROLL_OF_ONE = (
+    "this spec needs a new machine for it: replacing it would lose the Swarm. Add managers first (3 logical IDs, the "
+    "properties as they are), or keep the properties as they are"
+)
+"""semantics.md N4, N7."""
+
+_ROLL_TO_ONE = (
+    "this spec needs a new machine for it: replacing it then would lose the Swarm. Keep its properties as they are, or "
+    "change them while there are more (of 3 with Updating.MaxUnavailable: 1), and bring it to one after that"
+)
+"""Most of the managers would be gone before anybody is told that the last one stays as it is."""
+
+
+class Harm:
+    """Asked by all that stores a spec that may differ from the one before: apply, commit, rollback and their plans."""
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        topology: Topology,
+        plugins: Plugins,
+        clusters: ClusterBook,
+        static: EngineBook,
+        record: ReadRecord,
+    ) -> None:
+        """`static` are the clusters of the settings."""
+        self._topology, self._static = topology, static
+        self._lookout = Lookout(catalog, plugins, record)
+        finder = Finder(catalog, topology, clusters, static)
+        self._left_behind = LeftBehind(self._lookout, finder, topology, plugins)
+
+    async def refuse(self, specs: Sequence[Spec]) -> None:
+        """RefusedError with all that forbids any of them, a line for each."""
+        refusals = []
+        for spec in specs:
+            if isinstance(spec, GroupSpec):
+                refusals += await self._of_group(spec)
+        if refusals:
+            raise RefusedError("\n".join(refusals))
+
+    async def _of_group(self, spec: GroupSpec) -> list[str]:
+        before = await self._lookout.before(spec.key)
+        refusals = self._name_taken(spec)
+        if before is not None and self._topology.role(before.spec) is Role.MANAGER:
+            refusals += await self._of_managers(spec, before)
+        if before is not None:
+            refusals += await self._left_behind.refusals(spec, before)
+        return refusals
+
+    def _name_taken(self, spec: GroupSpec) -> list[str]:
+        """A Swarm of the settings is not ours to found, nor to be given managers."""
+        membership = self._topology.membership(spec)
+        cluster = (membership.cluster or spec.id) if membership and membership.role is Role.MANAGER else ""
+        if not self._static.has(cluster):
+            return []
+        return [f"group {spec.id} would form cluster {cluster}, and the settings have one of that name: {_OTHER_NAME}"]
+
+    async def _of_managers(self, spec: GroupSpec, before: Before) -> list[str]:
+        """Those that were freed are managers as long as their machines are there."""
+        if before.document.removed and not before.freed:
+            return [_half_gone(spec)]
+        refusals = (
+            self._of_kind(spec, before.spec) or self._of_ids(spec, before.spec) or await self._of_roll(spec, before)
+        )
+        if not refusals or not before.freed:
+            return refusals
+        return refusals if (await self._lookout.present(before)).any else []
+
+    def _of_kind(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
+        """Under another cluster's name they would count as those of a Swarm that is still to be formed, and be replaced
+        all at once."""
+        founded, wanted = self._topology.membership(old), self._topology.membership(spec)
+        if founded is None or wanted is None or wanted.role is not Role.MANAGER:
+            return [f"group {spec.id} holds the managers of a Swarm: its flavor can't be changed to another kind"]
+        cluster = founded.cluster or old.id
+        if (cluster, founded.elsewhere) == (wanted.cluster or spec.id, wanted.elsewhere):
+            return []
+        return [
+            f"group {spec.id} holds the managers of cluster {cluster}, and its Swarm would be lost with them: they "
+            "can't be given another one. Keep it as it is, and give those of another cluster a group of their own"
+        ]
+
+    def _of_ids(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
+        """The one manager that is to be left has to be there already: a Swarm can't be handed over from the last."""
+        before, after = old.allocation.logical_ids, spec.allocation.logical_ids
+        if len(before) == 1 and before[0] not in after:
+            return [f"group {spec.id} has one manager, {before[0]}: without it the Swarm is lost"]
+        if len(after) == 1 and after[0] not in before:
+            return [
+                f"group {spec.id} would be left with one manager, {after[0]}, which is none of those that it has, and "
+                f"the last of them can't be removed for it: keep one of {', '.join(before)}, or have {after[0]} in "
+                "beside some of them first"
+            ]
+        return []
+
+    async def _of_roll(self, spec: GroupSpec, before: Before) -> list[str]:
+        """The one manager that there is, or that is to be left, can't be replaced."""
+        if before.spec.allocation.count == 1:
+            is_other = self._topology.needs_new_machines(before.spec, spec)
+            told = f"group {spec.id} has one manager, and {_ROLL_OF_ONE}"
+        else:
+            is_other = spec.allocation.count == 1
+            told = f"group {spec.id} would be left with one manager, and {_ROLL_TO_ONE}"
+        return [told] if is_other and not await self._is_made(spec, before) else []
+
+    async def _is_made(self, spec: GroupSpec, before: Before) -> bool:
+        """Whether the machine that stays is of this spec, whatever was asked for meanwhile. Of one that is not listed
+        nothing but the last spec is known."""
+        kept = set(before.spec.allocation.logical_ids) & set(spec.allocation.logical_ids)
+        listed = (await self._lookout.present(before)).listed
+        staying = [machine for machine in listed if not kept or machine.logical_id in kept]
+        if not staying:
+            return not self._topology.needs_new_machines(before.spec, spec)
+        return any(self._topology.is_current(machine, spec, before.document) for machine in staying)
+
+
+def _half_gone(spec: GroupSpec) -> str:
+    """Managers whose cluster is removed leave without ceremony (N16): those that are left may be no majority."""
+    return f"group {spec.id} is being removed, and its Swarm with it: apply it again when it is gone"
+
+
+# --- Of what kind the cluster is that a workload is sent to: told before anything of it is stored.
+
+
+class Destinations:
+    """Looks at the specs that are there and at those that are sent with it."""
+
+    def __init__(self, catalog: Catalog, topology: Topology, static: EngineBook) -> None:
+        """`static` are the clusters of the settings."""
+        self._catalog, self._topology, self._static = catalog, topology, static
+
+    async def kinds(self, specs: Sequence[Spec]) -> Mapping[Key, ClusterKind]:
+        """Of the workloads among `specs`; UNKNOWN while it can't be told where one will be, or what that is."""
+        if all(spec.key.kind is Kind.GROUP for spec in specs):
+            return {}
+        groups = {d.key: d for d in await self._catalog.list(Kind.GROUP)}
+        sent = {s.key: SpecDocument(s.key, "", 0, False, to_json(s), ()) for s in specs}
+        documents = tuple({**groups, **sent}.values())
+        formed = self._topology.formed(documents)
+        places = [p for p in self._topology.places(documents) if p.key.kind is Kind.WORKLOAD]
+        return {p.key: await self._kind(p.cluster, formed) for p in places}
+
+    async def _kind(self, cluster: str, formed: frozenset[str]) -> ClusterKind:
+        if not self._static.has(cluster):
+            return ClusterKind.SWARM if cluster in formed else ClusterKind.UNKNOWN
+        known = self._static.known(cluster).kind
+        return (await self._static.sight(cluster)).kind if known is ClusterKind.UNKNOWN else known
+
+
+# --- What plugins and clusters would refuse of a spec, before it is accepted: every fault at once, with file, line and
+# path.
+
+
+class Validator:
+    """Asks the plugins that the specs name, and knows what Docker refuses."""
+
+    def __init__(self, plugins: Plugins, destinations: Destinations | None = None) -> None:
+        """Without `destinations`, only what every cluster refuses is."""
+        self._plugins, self._destinations = plugins, destinations
+
+    async def check(self, parsed: Sequence[ParsedSpec], before: Sequence[Fault] = ()) -> None:
+        """InvalidError with the faults of all specs, after those found `before`; a plugin that is not there is one."""
+        faults: list[Fault] = []
+        kinds = await self._destinations.kinds([one.spec for one in parsed]) if self._destinations else {}
+        for one in parsed:
+            if isinstance(one.spec, GroupSpec):
+                faults += await self._group(one, one.spec)
+            else:
+                refused = faults_on(kinds.get(one.spec.key, ClusterKind.UNKNOWN), one.spec)
+                faults += [self._placed(one, fault) for fault in refused]
+            # Large properties take a plugin a while: others get their turn between specs.
+            await asyncio.sleep(0)
+        if before or faults:
+            raise InvalidError([*before, *faults])
+
+    async def _group(self, parsed: ParsedSpec, spec: GroupSpec) -> list[Fault]:
+        """infrakit-compat.md 1.3: flavor, then instance; both are asked, whatever the first says."""
+        return [
+            *await self._ask(parsed, "Properties.Flavor", self._flavor(spec)),
+            *await self._ask(parsed, "Properties.Instance", self._instance(spec)),
+        ]
+
+    async def _flavor(self, spec: GroupSpec) -> None:
+        await self._plugins.flavor(spec.flavor.plugin).validate(spec.flavor.properties, spec.allocation)
+
+    async def _instance(self, spec: GroupSpec) -> None:
+        plugin = self._plugins.instance(spec.instance.plugin)
+        await plugin.validate(spec.instance.properties)
+        if spec.allocation.logical_ids and can(plugin, Places):
+            await plugin.check_ids(spec.instance.properties, spec.allocation.logical_ids)
+
+    async def _ask(self, parsed: ParsedSpec, path: str, answer: Awaitable[None]) -> list[Fault]:
+        try:
+            await answer
+        except NotFoundError as error:
+            return [self._placed(parsed, Fault(str(error), f"{path}.Plugin"))]
+        except InvalidError as error:
+            return [self._placed(parsed, _below(path, fault)) for fault in error.faults]
+        return []
+
+    def _placed(self, parsed: ParsedSpec, fault: Fault) -> Fault:
+        return Fault(fault.message, fault.path, parsed.file, parsed.line_of(fault.path))
+
+
+def _below(path: str, fault: Fault) -> Fault:
+    """A plugin's fault in its own properties, or, with a path from the group on, in the group's (`Allocation`)."""
+    if fault.path.startswith("Allocation"):
+        return Fault(fault.message, f"Properties.{fault.path}")
+    return Fault(fault.message, ".".join(p for p in (path, "Properties", fault.path) if p))

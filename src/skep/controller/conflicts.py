@@ -1,0 +1,219 @@
+"""Two keys that can't be there together: refused before the second one is stored, naming the first."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from ipaddress import ip_address
+
+from skep.controller.clusters import Topology
+from skep.controller.engines import EngineBook
+from skep.controller.repository import Catalog
+from skep.model.engine import ClusterKind
+from skep.model.errors import InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
+from skep.model.spec import GroupSpec, Key, Spec, WorkloadSpec
+from skep.ports import HoldsAddresses, Neighbours, Plugins, can
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, spec_of
+
+
+class Clashes:
+    """Compares what is applied with all that is stored and not being removed. What was stored before a rule came stays
+    as it is: only a clash that the new spec brings is refused."""
+
+    def __init__(self, catalog: Catalog, topology: Topology, plugins: Plugins, static: EngineBook) -> None:
+        """`static` are the clusters of the settings."""
+        self._catalog, self._topology, self._plugins, self._static = catalog, topology, plugins, static
+
+    async def refuse(self, specs: Sequence[Spec]) -> None:
+        """RefusedError with all clashes, a line for each."""
+        stored = {document.key: document for document in await self._catalog.list() if not document.removed}
+        workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
+        groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
+        told = [
+            *self._of_groups(groups, stored),
+            *await self._of_machines(groups, stored),
+            *await self._of_workloads(workloads, specs, stored),
+            *await self._of_ports(workloads, specs, stored),
+        ]
+        if told:
+            raise RefusedError("\n".join(told))
+
+    # --- groups ---------------------------------------------------------------------------------------------------
+
+    def _of_groups(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> Iterator[str]:
+        if not specs:
+            return
+        before = {spec.key: spec for spec in _groups(stored.values())}
+        applied = {spec.key for spec in specs}
+        there = {key: spec for key, spec in before.items() if key not in applied}
+        for spec in sorted(specs, key=lambda one: one.key not in before):
+            for other in there.values():
+                why = self._why_not_both(spec, other)
+                if why and not self._was_so(before, spec.key, other.key):
+                    yield f"group {spec.id} can't be beside group {other.id}: {why}"
+            there[spec.key] = spec
+
+    async def _of_machines(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> list[str]:
+        """Machines may have addresses that no spec names: their group has a Size, was freed, or is of a lost state."""
+        if not specs:
+            return []
+        before = {spec.id: spec.allocation for spec in _groups(stored.values())}
+        after = before | {spec.id: spec.allocation for spec in specs}
+        # These groups give up every address that their specs do not name.
+        yielding = {id for id, allocation in after.items() if allocation.logical_ids or not allocation.count}
+        yielding |= {d.key.name for d in await self._catalog.list() if d.key.kind == "group" and d.removed}
+        told = []
+        for spec in specs:
+            known = set(before[spec.id].logical_ids if spec.id in before else ())
+            new = [id for id in spec.allocation.logical_ids if id not in known and _is_address(id)]
+            holders = await self._holders(spec) if new else {}
+            told += [
+                f"group {spec.id} can't have the address {address}: a machine of group {holders[address]} has it; "
+                f"write {holders[address]}, or choose other LogicalIDs"
+                for address in new
+                if address in holders and holders[address] not in yielding
+            ]
+        return told
+
+    async def _holders(self, spec: GroupSpec) -> Mapping[str, str]:
+        """The group of each address in use; empty if the plugin can't tell."""
+        try:
+            plugin = self._plugins.instance(spec.instance.plugin)
+            return await plugin.addresses(spec.instance.properties) if can(plugin, HoldsAddresses) else {}
+        except (NotFoundError, InvalidError, UnavailableError):
+            return {}
+
+    def _was_so(self, before: Mapping[Key, GroupSpec], one: Key, other: Key) -> bool:
+        """Whether both are stored and clash already."""
+        return one in before and other in before and bool(self._why_not_both(before[one], before[other]))
+
+    def _why_not_both(self, one: GroupSpec, other: GroupSpec) -> str:
+        if one.id.casefold() == other.id.casefold():
+            return f"their IDs differ in case alone; write {other.id}, or choose another ID"
+        if not self._is_same_plugin(one, other):
+            return ""
+        taken = {*one.allocation.logical_ids} & {*other.allocation.logical_ids}
+        addresses = sorted(filter(_is_address, taken))
+        if not addresses:
+            return self._clash(one, other)
+        return f"both have the addresses {', '.join(addresses)}; write {other.id}, or choose other LogicalIDs"
+
+    def _clash(self, one: GroupSpec, other: GroupSpec) -> str:
+        """What their plugin says of both."""
+        try:
+            plugin = self._plugins.instance(one.instance.plugin)
+            return plugin.clash(one.instance.properties, other.instance.properties) if can(plugin, Neighbours) else ""
+        except (NotFoundError, InvalidError):
+            return ""
+
+    def _is_same_plugin(self, one: GroupSpec, other: GroupSpec) -> bool:
+        """Names may be written with or without their prefix."""
+        if one.instance.plugin == other.instance.plugin:
+            return True
+        try:
+            return self._plugins.instance(one.instance.plugin) is self._plugins.instance(other.instance.plugin)
+        except NotFoundError:
+            return False
+
+    # --- workloads ------------------------------------------------------------------------------------------------
+
+    async def _of_workloads(
+        self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]
+    ) -> list[str]:
+        """A Swarm takes `web` and `WEB` for one name of a service; plain Engines tell their containers apart."""
+        new = {spec.name: spec for spec in specs if spec.key not in stored}
+        if not new:
+            return []
+        names: dict[str, list[str]] = {name.casefold(): [] for name in new}
+        for name in (*(key.name for key in stored if key.kind == "workload"), *new):
+            if name.casefold() in names:
+                names[name.casefold()].append(name)
+        twins = [(first, name) for first, *others in names.values() for name in others if name in new]
+        if not twins:
+            return []
+        places = self._clusters(applied, stored)
+        return [
+            f"workload {name} can't be beside workload {first}: cluster {places[name]} is a Swarm, for which "
+            f"their names are the same; write {first}, or choose another name"
+            for first, name in twins
+            if places[name] == places[first] and await self._is_swarm(places[name])
+        ]
+
+    async def _of_ports(
+        self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]
+    ) -> list[str]:
+        """A Swarm publishes a port for one service, unless all have it on their nodes alone."""
+        publishing = [spec for spec in specs if _published(spec)]
+        if not publishing:
+            return []
+        before = {spec.name: _published(spec) for spec in _publishing(stored.values())}
+        there = {**before, **{spec.name: _published(spec) for spec in specs}}
+        users: dict[str, list[str]] = {}
+        for name, ports in there.items():
+            for port in ports:
+                users.setdefault(port, []).append(name)
+        places, told = self._clusters(applied, stored), dict[tuple[str, frozenset[str]], str]()
+        for spec in publishing:
+            for port in there[spec.name]:
+                for other in users[port]:
+                    pair = frozenset({spec.name, other})
+                    if len(pair) == 1 or (port, pair) in told or places[spec.name] != places[other]:
+                        continue
+                    is_new = _is_taken(port, pair, there) and not _is_taken(port, pair, before)
+                    if is_new and await self._is_swarm(places[spec.name]):
+                        told[port, pair] = (
+                            f"workload {spec.name} can't be beside workload {other}: both publish port {port} on the "
+                            f"Swarm {places[spec.name]}; choose another port"
+                        )
+        return list(told.values())
+
+    def _clusters(self, applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]) -> Mapping[str, str]:
+        """Where each workload will be."""
+        world = {**stored, **{s.key: SpecDocument(s.key, "", 0, False, to_json(s), ()) for s in applied}}
+        return {
+            place.key.name: place.cluster for place in self._topology.places(_in_order(world)) if place.role is None
+        }
+
+    async def _is_swarm(self, cluster: str) -> bool:
+        if not cluster or not self._static.has(cluster):
+            return bool(cluster)
+        return (await self._static.sight(cluster)).kind is ClusterKind.SWARM
+
+
+def _groups(documents: Iterable[SpecDocument]) -> Iterator[GroupSpec]:
+    return (spec for spec in _read(d for d in documents if d.key.kind == "group") if isinstance(spec, GroupSpec))
+
+
+def _publishing(documents: Iterable[SpecDocument]) -> Iterator[WorkloadSpec]:
+    """Workloads that may publish a port; of thousands, the others are not read."""
+    found = _read(d for d in documents if d.key.kind == "workload" and b'"Published"' in d.spec)
+    return (spec for spec in found if isinstance(spec, WorkloadSpec))
+
+
+def _read(documents: Iterable[SpecDocument]) -> Iterator[Spec]:
+    """Those that can be read."""
+    for document in documents:
+        with suppress(SkepError):
+            yield spec_of(document.spec)
+
+
+def _published(spec: WorkloadSpec) -> Mapping[str, str]:
+    """The mode of each port that the spec names."""
+    return {f"{port.published}/{port.protocol}": port.mode for port in spec.ports if port.published}
+
+
+def _is_taken(port: str, names: Iterable[str], published: Mapping[str, Mapping[str, str]]) -> bool:
+    """Whether all of them publish the port, and not on their nodes alone."""
+    modes = [published.get(name, {}).get(port, "") for name in names]
+    return all(modes) and "ingress" in modes
+
+
+def _in_order(world: Mapping[Key, SpecDocument]) -> list[SpecDocument]:
+    return [world[key] for key in sorted(world, key=str)]
+
+
+def _is_address(logical_id: str) -> bool:
+    try:
+        ip_address(logical_id)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,478 @@
+"""Actions in flight, failures."""
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+
+from skep.model.errors import NoImageError, NotReadyError, RejectedError, SpecRefusedError, UnavailableError, shortened
+from skep.model.plan import REMOVALS, Action, ActionKind
+from skep.model.state import (
+    EVERYTHING,
+    HEALTH,
+    Desired,
+    Entry,
+    Failure,
+    Ledger,
+    Life,
+    Member,
+    Observed,
+    Phase,
+    Role,
+    Setbacks,
+)
+from skep.planner import placement, replicas
+from skep.planner.conditions import advanced
+from skep.planner.members import ENDED, is_count, is_current, is_settled
+from skep.planner.placement import is_at_rest
+from skep.planner.restarts import (
+    RESTART_CAP_S,
+    UNSEEN,
+    create_delay_s,
+    ended,
+    forgiven,
+    noted,
+    recounted,
+    start_delay_s,
+)
+from skep.planner.service_spec import LEFT_SO
+
+# --- What is remembered of an error, and shown for as long as it is what holds something up.
+
+MESSAGE_MAX = 1000
+"""Characters."""
+
+
+def remembered(error: Exception | None) -> str:
+    """Its text in bounds; empty for none."""
+    return shortened(str(error or ""), MESSAGE_MAX)
+
+
+# --- What is on the books of a key: what failed and what went well, after what was seen of it. Pure functions.
+
+NOT_READY_RETRY_S = 1.0
+"""What only waits for something else is looked at again after a second, without counting as a failure."""
+
+TRIES_MAX = 5
+"""W34: a source that left so many tries of one creation without an answer is given up for it, if there are others."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """How an action ended, on the monotonic clock; `error` is None for success."""
+
+    request: str
+    ended_s: float
+    error: Exception | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Sight:
+    """An observation, when it was begun, and what was running or had ended by then."""
+
+    desired: Desired
+    observed: Observed
+    began_s: float
+    running: frozenset[str]
+    outcomes: Mapping[str, Outcome]
+
+
+def is_blind(sight: Sight) -> bool:
+    """Whether nobody answers."""
+    return EVERYTHING in sight.observed.silent
+
+
+def subject(entry: Entry, desired: Desired) -> str:
+    """What a failure is counted for: the member, the slot to be filled, or all cattle alike.
+
+    A creation of a numbered member fails on its source.
+    """
+    if desired.numbered and entry.kind is ActionKind.CREATE:
+        return entry.source
+    return entry.member or entry.slot or ""
+
+
+class Listing:
+    """What was seen, by what it is looked up by."""
+
+    def __init__(self, observed: Observed, ledger: Ledger) -> None:
+        leaving = {e.member for e in ledger.entries if e.kind in REMOVALS}
+        self.by_id = {m.id: m for m in reversed(observed.members)}
+        self.requests = frozenset(m.request for m in observed.members)
+        self.unmarked = frozenset(m.slot for m in observed.members if not m.request)
+        """Slots of members that carry no request."""
+        self.made = {m.request: m for m in reversed(observed.members) if m.request and m.life is not Life.GONE}
+        """What a creation has made so far; a machine may be there and its Init not through."""
+        staying = [m for m in observed.members if m.life not in ENDED and m.id not in leaving]
+        self.active, self.coming = len(staying), frozenset(m.request for m in staying)
+        """How many there are, or will be when the creations have ended that stay on the books; and whose."""
+
+
+_NONE = Failure("", ActionKind.CREATE, 0, 0.0, "")
+"""Of what has not failed."""
+
+
+class Books:
+    """What failed and what went well, while a ledger is being settled."""
+
+    def __init__(self, sight: Sight, ledger: Ledger, now_s: float, unit: float) -> None:
+        self._sight, self._ledger, self._unit = sight, ledger, unit
+        self.now_s = now_s
+        self.listing = Listing(sight.observed, ledger)
+        self.failures = {(f.subject, f.kind): f for f in ledger.failures}
+        self.streak, self._applied = ledger.streak, ledger.applied
+        self._refusing: list[str] = []
+        """The source of each creation that was refused."""
+
+    def remember(self, entry: Entry, outcome: Outcome) -> None:
+        """Note how an action ended."""
+        if outcome.error is None and entry.kind in (ActionKind.UPDATE, ActionKind.CREATE, ActionKind.ADOPT):
+            self._applied = entry.fingerprint
+        key = (subject(entry, self._sight.desired), entry.kind)
+        if isinstance(outcome.error, NotReadyError):
+            count = self.failures[key].count if key in self.failures else 0
+            self.failures[key] = Failure(*key, count, self.now_s + NOT_READY_RETRY_S, remembered(outcome.error))
+        elif self._sight.desired.numbered and entry.kind is ActionKind.CREATE:
+            self._remember_numbered(entry, outcome.error)
+        elif self._sight.desired.numbered and entry.kind is ActionKind.START:
+            self._remember_start(entry, outcome.error)
+        elif entry.kind is ActionKind.START:
+            # W30: a start counts until the member is healthy, so that one that dies again and again is not hammered.
+            self._failed(key, start_delay_s, outcome.error)
+        elif outcome.error is None and not (kept := self._kept_otherwise(entry)):
+            self.failures.pop(key, None)
+        else:
+            self._failed(key, create_delay_s, outcome.error or RejectedError(kept))
+
+    def _kept_otherwise(self, entry: Entry) -> str:
+        """What a cluster keeps otherwise than it was sent just now: the same once more would change nothing, so that it
+        waits like a failure. Empty where all came back as it was sent."""
+        member = self.listing.by_id.get(entry.member)
+        if entry.kind is not ActionKind.UPDATE or member is None or not self._sight.desired.in_place:
+            return ""
+        fields = [field for field in member.drift if field not in LEFT_SO]
+        if not fields or member.fingerprint != entry.fingerprint:
+            return ""
+        return f"the service was updated, and its cluster still keeps {', '.join(fields)} otherwise than the spec says"
+
+    def _failed(
+        self,
+        key: tuple[str, ActionKind],
+        delay_s: Callable[[int, float], float],
+        error: Exception | None,
+        request: str = "",
+    ) -> None:
+        count = self.failures[key].count + 1 if key in self.failures else 1
+        retry_s = self.now_s + delay_s(count, self._unit)
+        is_refused = isinstance(error, SpecRefusedError)
+        self.failures[key] = Failure(*key, count, retry_s, remembered(error), request, refused=is_refused)
+
+    def _remember_numbered(self, entry: Entry, error: Exception | None) -> None:
+        """W10, W33: a refusal holds up the whole key, and puts its source behind the others. Silence says nothing of
+        the spec: only its source waits, and `counted` names the request that it left without an answer (W26)."""
+        on_key, on_source = ("", ActionKind.CREATE), (entry.source, ActionKind.CREATE)
+        is_old = is_settled(self._sight.desired, entry)
+        if error is None:
+            self._made(on_key, on_source, is_old)
+            return
+        if isinstance(error, NoImageError):
+            self._remember_pull(on_source, error, is_old)
+            return
+        self.streak = 0
+        if self.failures.get(on_source, _NONE).pull:
+            del self.failures[on_source]
+        if isinstance(error, UnavailableError):
+            self._failed(on_source, create_delay_s, error, entry.request)
+            return
+        self._refusing.append(entry.source)
+        was_old = self.failures.get(on_key, _NONE).settled
+        self._failed(on_source, start_delay_s, error)
+        self._failed(on_key, create_delay_s, error)
+        self.failures[on_key] = replace(self.failures[on_key], settled=was_old or is_old)
+
+    def _made(self, on_key: tuple[str, ActionKind], on_source: tuple[str, ActionKind], is_old: bool) -> None:
+        """What could be made of the settled template says nothing of the new one, which waits on for its time."""
+        for key in (on_key, on_source):
+            failure = self.failures.pop(key, None)
+            if failure is not None and is_old and (failure.pull or key == on_key):
+                self.failures[key] = replace(failure, settled=False)
+
+    def _remember_pull(self, on_source: tuple[str, ActionKind], error: NoImageError, is_old: bool) -> None:
+        """W32: the image can't be had on this source, which waits 10, 20, 40, … 300 s; others may hold it. What failed
+        beside another try was no try of its own."""
+        known = self.failures.pop(on_source, _NONE)
+        if not known.pull:
+            self.streak, known = 0, _NONE
+        is_old = is_old or known.settled
+        if known.retry_s > self.now_s:
+            self.failures[on_source] = replace(known, settled=is_old)
+            return
+        retry_s = self.now_s + start_delay_s(known.count + 1, self._unit)
+        self.failures[on_source] = Failure(
+            *on_source, known.count + 1, retry_s, remembered(error), pull=True, settled=is_old
+        )
+
+    def _remember_start(self, entry: Entry, error: Exception | None) -> None:
+        """A refused start ends the member as its slot counts it; after silence it is tried again."""
+        member = self.listing.by_id.get(entry.member)
+        if error is None or isinstance(error, UnavailableError) or member is None or member.slot is None:
+            if error is not None:
+                self._failed((entry.member, ActionKind.START), create_delay_s, error)
+            return
+        key = (member.slot, ActionKind.START)
+        failure = ended(self.failures.get(key), member.slot, member, remembered(error), self.now_s, self._unit)
+        self.failures[key] = replace(failure, settled=is_settled(self._sight.desired, member))
+
+    def gives_up(self, entry: Entry) -> bool:
+        """Whether a numbered member shall be made elsewhere: its source answers, only not to this, and shows nothing of
+        it. What it may make of it yet nobody starts; a listing will show it."""
+        desired, silent = self._sight.desired, self._sight.observed.silent
+        if not desired.numbered or entry.kind is not ActionKind.CREATE or entry.request in self.listing.made:
+            return False
+        failure = self.failures.get((entry.source, ActionKind.CREATE))
+        tried = failure is not None and failure.counted == entry.request and failure.count >= TRIES_MAX
+        return tried and entry.source not in silent and any(map(self._is_good, desired.sources))
+
+    def _is_good(self, source: str) -> bool:
+        """Whether a creation on it would be tried first: it answers, owes nothing, and has room."""
+        desired, observed = self._sight.desired, self._sight.observed
+        bad = observed.silent | observed.lost | placement.failing(self._ledger, self.now_s)
+        if source in bad or (source, ActionKind.CREATE) in self.failures:
+            return False
+        held = sum(m.source == source and m.life not in ENDED for m in observed.members)
+        held += sum(e.source == source and e.kind is ActionKind.CREATE for e in self._ledger.entries)
+        return not desired.per_source_max or held < desired.per_source_max
+
+    def closed(self, entries: tuple[Entry, ...]) -> Ledger:
+        """The ledger with these entries left."""
+        desired, observed = self._sight.desired, self._sight.observed
+        ledger = replace(self._ledger, entries=entries, applied=self._given())
+        if not is_blind(self._sight):
+            ledger = replicas.recorded(desired, observed, replace(ledger, entries=self._ledger.entries))
+            ledger, desired = replace(ledger, entries=entries), replicas.remaining(desired, observed, ledger)
+        if desired.numbered and not is_blind(self._sight):
+            self.failures = recounted(desired, observed, self._ledger, self.failures, self.now_s, self._unit)
+            ledger = replace(ledger, ended=noted(ledger.ended, observed))
+        failures = tuple(f for f in self.failures.values() if self._still_matters(f))
+        ledger = replace(ledger, failures=failures)
+        ledger = replace(ledger, streak=self.streak) if desired.numbered else replace(ledger, streak=0, ended=())
+        ledger = replace(ledger, setbacks=self._setbacks(failures))
+        ledger = replace(ledger, progress=advanced(desired, observed, ledger, self.now_s))
+        if desired.numbered and not is_blind(self._sight) and is_at_rest(desired, observed, ledger, self.now_s):
+            return replace(ledger, streak=0, failures=tuple(f for f in failures if f.subject or is_count(f)))
+        return ledger
+
+    def _setbacks(self, failures: tuple[Failure, ...]) -> tuple[Setbacks, ...]:
+        """W34. A removed key has no next placement."""
+        desired, before = self._sight.desired, self._ledger
+        if not desired.numbered or desired.removed:
+            return ()
+        ended_on = placement.ended_on(before.failures, failures, self.listing.by_id)
+        return placement.noted(before.setbacks, (*self._refusing, *ended_on), desired.sources, self.now_s)
+
+    def _given(self) -> str:
+        """What a cluster has, and neither undid nor failed in, it was given, whatever became of the answer: it needs no
+        other try, not even when something of it fails later."""
+        desired = self._sight.desired
+        given = [m for m in self._sight.observed.members if m.fingerprint == desired.fingerprint and not m.foreign]
+        is_given = desired.in_place and any(not m.rolled_back and not m.failed for m in given)
+        return desired.fingerprint if is_given else self._applied
+
+    def _still_matters(self, failure: Failure) -> bool:
+        desired, observed = self._sight.desired, self._sight.observed
+        if failure.kind is ActionKind.CREATE:
+            return not desired.removed and (not desired.numbered or self._is_of_a_source(failure))
+        if desired.numbered and is_count(failure):
+            return not desired.removed
+        member = self.listing.by_id.get(failure.subject)
+        if member is None:
+            return not observed.complete
+        if failure.kind is ActionKind.STOP and member.life in ENDED:
+            return False
+        if failure.kind is ActionKind.UPDATE and desired.in_place and is_current(desired, member) and not member.drift:
+            return member.rolled_back or bool(member.failed)
+        return not (failure.kind in (ActionKind.START, ActionKind.STOP) and member.healthy)
+
+    def _is_of_a_source(self, failure: Failure) -> bool:
+        """W34: a source is not held in doubt for ever."""
+        if not failure.subject:
+            return True
+        return failure.subject in self._sight.desired.sources and self.now_s < failure.retry_s + RESTART_CAP_S
+
+
+# --- The ledger: what is under way on a key, told from what ended and from what a crash cut off. Pure functions.
+#
+# An entry is written before its action starts and leaves only when its end is known: by the action's own answer and a
+# listing begun after it (semantics.md W13-W17), so that nothing is done twice on a stale view.
+
+LISTING_AGE_S = 10.0
+"""W16, W17: plugins may answer from a cache. What was done is waited for so long before a listing that does not show it
+is believed; InfraKit polls as often."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settled:
+    """The ledger after looking at what ended. `resume`: entries whose action shall run again, with the same request."""
+
+    ledger: Ledger
+    resume: tuple[Entry, ...] = ()
+
+
+def settle(ledger: Ledger, sight: Sight, now_s: float, unit: float) -> Settled:
+    """Drop what has ended, remember what failed, and name what must be done again. `unit` is random in [0, 1)."""
+    books = Books(sight, ledger, now_s, unit)
+    books.listing.active += sum(_is_on_its_way(e, sight, books.listing) for e in ledger.entries)
+    entries: list[Entry] = []
+    resume: list[Entry] = []
+    for entry in ledger.entries:
+        outcome = sight.outcomes.get(entry.request)
+        if outcome is not None:
+            books.remember(entry, outcome)
+        done = outcome is not None and outcome.error is None
+        if entry.request in sight.running:
+            entries.append(entry)
+        elif _is_open(entry, outcome, sight, books.listing) and not books.gives_up(entry):
+            kept = replace(entry, phase=_phase(entry, outcome))
+            entries.append(kept)
+            if not done and entry.kind is ActionKind.CREATE and _is_unseen(entry, books.listing):
+                books.listing.active += 1
+            if not done and _is_due(kept, books, sight):
+                resume.append(kept)
+        elif done and entry.kind is ActionKind.CREATE:
+            books.streak += 1
+    return Settled(books.closed(tuple(entries)), tuple(resume))
+
+
+def _is_on_its_way(entry: Entry, sight: Sight, listing: Listing) -> bool:
+    """Whether a creation is being done or was, and no listing shows it yet: it takes room from those that a crash or
+    silence cut off (W42)."""
+    outcome = sight.outcomes.get(entry.request)
+    done = outcome is not None and outcome.error is None
+    is_on = entry.request in sight.running or (done and _is_open(entry, outcome, sight, listing))
+    return entry.kind is ActionKind.CREATE and is_on and _is_unseen(entry, listing)
+
+
+def _is_unseen(entry: Entry, listing: Listing) -> bool:
+    return entry.request not in listing.requests
+
+
+def _phase(entry: Entry, outcome: Outcome | None) -> Phase:
+    """What had been done, was repeated after a crash, and failed this time, is not awaited any more."""
+    if outcome is None:
+        return entry.phase
+    if outcome.error is None:
+        return Phase.AWAITED
+    return Phase.BEGUN if entry.phase is Phase.AWAITED else entry.phase
+
+
+def _is_open(entry: Entry, outcome: Outcome | None, sight: Sight, listing: Listing) -> bool:
+    """Whether an action that does not run must stay on the books; nothing has ended while nobody answers."""
+    if is_blind(sight):
+        return entry.kind is ActionKind.CREATE or entry.kind in REMOVALS
+    if outcome is not None and outcome.error is None:
+        return sight.began_s < outcome.ended_s + LISTING_AGE_S and not _shows(entry, sight, listing)
+    made = listing.made.get(entry.request)
+    if entry.kind is ActionKind.CREATE and (outcome is None or _may_have_acted(outcome.error) or made is not None):
+        return _is_wanted(entry, made, sight, listing)
+    begun = outcome is None or _may_have_acted(outcome.error)
+    if sight.desired.numbered and outcome is None and entry.kind is ActionKind.DRAIN and entry.phase is Phase.BEGUN:
+        # It was never asked to stop, and others may have ended since it could be spared: that is decided anew (W42).
+        return False
+    return begun and entry.kind in REMOVALS and entry.member in listing.by_id
+
+
+def _shows(entry: Entry, sight: Sight, listing: Listing) -> bool:
+    """Whether a listing has caught up with what was done. Members that carry no request are known by their slot."""
+    if entry.kind in REMOVALS:
+        silent = sight.observed.silent
+        heard = entry.source not in silent if sight.desired.numbered else not silent
+        return heard and entry.member not in listing.by_id
+    if entry.kind is ActionKind.CREATE:
+        return entry.request in listing.requests or entry.slot in listing.unmarked
+    return True
+
+
+def _may_have_acted(error: Exception | None) -> bool:
+    """W26: after silence, a creation is unknown, not failed; it is asked for again under the same request.
+
+    So is a removal: what was begun for its place may be there already.
+    """
+    return isinstance(error, UnavailableError | NotReadyError)
+
+
+def _is_wanted(entry: Entry, made: Member | None, sight: Sight, listing: Listing) -> bool:
+    """A creation for a spec that has changed, or a slot that is not wanted any more, is not asked for again: what it
+    has made so far shows in a listing, and the planner undoes it."""
+    desired = sight.desired
+    if made is not None and not desired.removed and desired.role is Role.MANAGER:
+        # A manager that never joined can't be told from one that does not answer: it is let finish, then undone.
+        return True
+    is_emptied = desired.role is Role.WORKER and desired.size == 0
+    if desired.removed or is_emptied or (made is None and _left_a_node(entry, sight)):
+        return False
+    if not (entry.fingerprint == desired.fingerprint or is_settled(desired, entry)):
+        return False
+    if made is not None and (made.life is Life.DEAD or made.sick_s >= desired.limits.startup_s):
+        return False
+    if desired.numbered and not _has_a_place(entry, sight):
+        return False
+    is_coming = entry.request in listing.coming or listing.active < desired.size + desired.max_surge
+    return is_coming if desired.slots is None else entry.slot in desired.slots
+
+
+def _left_a_node(entry: Entry, sight: Sight) -> bool:
+    """N6: what was made had joined, and is gone again. Its node leaves the raft before there is another one, which the
+    same request would make at once."""
+    gone = [m for m in sight.observed.members if m.life is Life.GONE and m.slot in (entry.slot, None)]
+    return sight.desired.role is Role.MANAGER and bool(gone)
+
+
+def _has_a_place(entry: Entry, sight: Sight) -> bool:
+    """W35: what was asked of a source that is lost, or is one no more, is made elsewhere."""
+    return entry.source in sight.desired.sources and entry.source not in sight.observed.lost
+
+
+def _is_due(entry: Entry, books: Books, sight: Sight) -> bool:
+    desired, is_creation = sight.desired, entry.kind is ActionKind.CREATE
+    if is_blind(sight) or (is_creation and desired.hold):
+        return False
+    if is_creation and desired.role is Role.MANAGER and desired.formed and HEALTH in sight.observed.silent:
+        # N3: it may have joined before, and died: that can't be seen now.
+        return entry.request in books.listing.made
+    if entry.source and entry.source in sight.observed.silent:
+        return False
+    failure = books.failures.get((subject(entry, sight.desired), entry.kind))
+    return failure is None or failure.retry_s <= books.now_s
+
+
+def forgive(ledger: Ledger) -> Ledger:
+    """A new generation gets its first try at once (semantics.md F5), also of what the cluster has undone before. What
+    ended before it is no matter of it (W47)."""
+    kept = tuple(forgiven(f) for f in ledger.failures if is_count(f))
+    return replace(ledger, failures=kept, applied="", streak=0, setbacks=(), ended=UNSEEN)
+
+
+def begin(
+    ledger: Ledger, actions: Iterable[Action], desired: Desired, request: Callable[[], str], wall_s: float
+) -> tuple[Ledger, tuple[Entry, ...]]:
+    """The ledger with the actions written down, and their entries."""
+    entries = tuple(
+        Entry(
+            request=request(),
+            kind=a.kind,
+            reason=a.reason,
+            generation=desired.generation,
+            slot=a.slot,
+            member=a.member,
+            fingerprint=a.fingerprint or desired.fingerprint,
+            replace_sha="" if a.fingerprint else desired.replace_sha,
+            began_s=wall_s,
+            source=a.source,
+        )
+        for a in actions
+    )
+    return replace(ledger, entries=ledger.entries + entries), entries
+
+
+def advance(ledger: Ledger, phases: Mapping[str, Phase]) -> Ledger:
+    """The ledger with entries, by their requests, moved on to their phases."""
+    entries = tuple(replace(e, phase=phases[e.request]) if e.request in phases else e for e in ledger.entries)
+    return replace(ledger, entries=entries)

@@ -1,0 +1,633 @@
+"""Machine groups: desired state, observe, act."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+import structlog
+
+from skep.controller import machine_identity
+from skep.controller.admission import SWARM_TAG
+from skep.controller.backend import Resolved
+from skep.controller.clusters import ClusterBook, Place, Topology, removed_first, why_astray
+from skep.controller.drains import Share
+from skep.controller.join_tokens import TokenRotation
+from skep.controller.revisions import as_settled, standing_still
+from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
+from skep.model.json import NULL, RawJson
+from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
+from skep.model.spec import GroupSpec, Key, Spec
+from skep.model.state import (
+    EVERYTHING,
+    HEALTH,
+    ClusterManager,
+    Desired,
+    Entry,
+    Health,
+    Life,
+    Limits,
+    Member,
+    Observed,
+    Phase,
+    Record,
+    Role,
+)
+from skep.planner.draft import BURST_MAX
+from skep.ports import (
+    Advance,
+    Bootable,
+    Clock,
+    DrainRequest,
+    FlavorPlugin,
+    HoldsImages,
+    InstancePlugin,
+    Joins,
+    Plugins,
+    Reachable,
+    Startable,
+    Watchable,
+    can,
+)
+from skep.specs.redaction import redacted
+from skep.store.documents import SpecDocument, first_spec, spec_of
+
+# --- What the flavor of a group said of it before, where asking costs a call for each machine: kept in memory alone.
+
+log = structlog.get_logger()
+
+TRUST_S = 5.0
+"""How long a machine counts as healthy after its flavor said so. InfraKit's flavors are asked for one machine at a
+time, and a group that is being made is looked at many times a second; sickness is counted in minutes (semantics.md
+N27)."""
+
+DOUBT_S = 1.0
+"""The same for every other answer: as often as a group is looked at that is not where it should be."""
+
+SHARED_S = 0.5
+"""How long a flavor's word that it is not ready holds for the other machines of the group: each of them tries again
+after a second (control.books.NOT_READY_RETRY_S), all at the same time."""
+
+ABSENT_S = 3.0
+"""How long the others wait for the one whose turn it is to ask: by then it would have tried again."""
+
+
+PATIENCE_S = 3.0
+"""How long a look waits at first for machines' engines: one that hangs would hold up the whole group."""
+
+PATIENCE_MAX_S = 30.0
+"""A busy host may be slow: each time that one did not answer, the next look waits twice as long, up to this."""
+
+
+class Memory:
+    """Of one group. `patience_s`: how long its next look waits for the engines of its machines."""
+
+    def __init__(self, key: Key, clock: Clock, poll_s: float) -> None:
+        """Nothing is trusted for longer than `poll_s`, within which the group is looked at anyway."""
+        self._key, self._clock, self._poll_s = key, clock, poll_s
+        self.patience_s = PATIENCE_S
+        self.stopped: frozenset[str] = frozenset()
+        """The machines that the last look found stopped."""
+        self._properties = NULL
+        self._healths: dict[str, tuple[float, MemberHealth]] = {}
+        self._not_ready, self._refused_s = "", 0.0
+        self._queue: dict[str, float] = {}  # slots that wait, and when they last tried; who asked last stands last
+        self._first: asyncio.Event | None = None
+
+    def heard(self, *, all_answered: bool) -> None:
+        """The engines of its machines were asked."""
+        self.patience_s = PATIENCE_S if all_answered else min(2 * self.patience_s, PATIENCE_MAX_S)
+
+    async def healths(
+        self, flavor: FlavorPlugin, properties: RawJson, listed: Sequence[InstanceDescription]
+    ) -> Sequence[MemberHealth]:
+        """One for each machine, in order; the flavor is asked for those of whom nothing fresh is known."""
+        now_s = self._clock.monotonic_s()
+        known = self._healths if properties == self._properties else {}
+        due = [d for d in listed if not self._is_fresh(known.get(d.id), now_s)]
+        answers = await flavor.healthy(properties, due) if due else ()
+        told = {d.id: (now_s, answer) for d, answer in zip(due, answers, strict=True)}
+        self._healths = {d.id: told.get(d.id) or known[d.id] for d in listed}
+        self._properties = properties
+        return [self._healths[d.id][1] for d in listed]
+
+    def _is_fresh(self, known: tuple[float, MemberHealth] | None, now_s: float) -> bool:
+        if known is None:
+            return False
+        trust_s = TRUST_S if known[1].health is Health.HEALTHY else DOUBT_S
+        return now_s - known[0] < min(trust_s, self._poll_s)
+
+    async def prepared(self, slot: str, ask: Callable[[], Awaitable[InstanceSpec]]) -> InstanceSpec:
+        """What `ask` gives. After it was NotReadyError, one attempt asks for all that begin at the same time, so that a
+        flavor that waits for something is not asked for every machine again and again (infrakit-compat.md 3.10: G12).
+        Slots do it in turn: one that is never ready keeps no other waiting. Empty are all machines that are alike.
+        """
+        if self._first is not None:
+            await self._first.wait()
+        if self._not_ready and not self._is_turn_of(slot):
+            raise NotReadyError(self._not_ready)
+        if not self._not_ready or self._first is not None:
+            return await self._ask(slot, ask)
+        self._first = asyncio.Event()
+        try:
+            return await self._ask(slot, ask)
+        finally:
+            self._first.set()
+            self._first = None
+
+    def _is_turn_of(self, slot: str) -> bool:
+        now_s = self._clock.monotonic_s()
+        self._queue[slot] = now_s
+        self._queue = {
+            one: tried_s
+            for one, tried_s in self._queue.items()
+            if now_s - max(tried_s, self._refused_s) < ABSENT_S  # nobody tries while the flavor thinks
+        }
+        return now_s - self._refused_s >= SHARED_S and next(iter(self._queue)) == slot
+
+    async def _ask(self, slot: str, ask: Callable[[], Awaitable[InstanceSpec]]) -> InstanceSpec:
+        try:
+            spec = await ask()
+        except NotReadyError as error:
+            told = str(error) or "its flavor is not ready"
+            if told != self._not_ready:
+                # InfraKit's users have no other place to look for what their machines wait for.
+                log.warning("machines are waiting", key=str(self._key), reason=told)
+            self._not_ready, self._refused_s = told, self._clock.monotonic_s()
+            self._queue.pop(slot, None)
+            self._queue[slot] = self._refused_s
+            raise
+        self._not_ready = ""
+        self._queue.pop(slot, None)
+        return spec
+
+
+# --- The level of machines: groups of instances, made by an instance plugin and joined to a cluster by a flavor.
+
+PREPARE_WAIT_S = 5.0
+"""How long one attempt waits for its cluster before it is put down as not ready and tried again."""
+
+PREPARE_POLL_S = 0.2
+
+STOPS_POLL_S = 1.0
+"""How often a look that waits for a Swarm checks whether a machine has stopped."""
+
+LAPSE_S = 120.0
+"""For so long has nobody wanted or made the founder of a Swarm before another one is named: a listing may be old, and a
+machine whose making had no answer may come to be (semantics.md N9: there is only one)."""
+
+UNKNOWN_HEALTH = MemberHealth(Health.UNKNOWN)
+
+
+@dataclass(frozen=True, slots=True)
+class Group:
+    """What an actuator works with: the spec, its plugins and its place. `ends`: its whole cluster is being removed.
+
+    `joined`: machines of it have joined the place's cluster. `astray`: why nobody knows which Swarm that is, or where,
+    and what to do about it; empty where it is known. `lapsed`: the manager that was to found the Swarm, and is neither
+    wanted nor being made any more. `first`: the first spec of the group.
+    """
+
+    spec: GroupSpec
+    instance: InstancePlugin
+    flavor: FlavorPlugin
+    place: Place
+    ends: bool
+    joined: bool = False
+    astray: str = ""
+    lapsed: str = ""
+    first: Spec | None = None
+
+
+class Machines:
+    """Implements control.levels.Level."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        plugins: Plugins,
+        clusters: ClusterBook,
+        clock: Clock,
+        limits: Limits,
+        drain_wait_s: float,
+        poll_s: float,
+        burst: int = BURST_MAX,
+        own: str = "",
+    ) -> None:
+        self._topology, self._plugins, self._clusters, self._clock = topology, plugins, clusters, clock
+        self._limits, self._drain_wait_s, self._poll_s, self._burst = limits, drain_wait_s, poll_s, burst
+        self._memories: dict[Key, Memory] = {}
+        self._lapsing: dict[Key, tuple[str, float]] = {}
+        self._own = own
+        self._tokens = TokenRotation(clusters, clock)
+
+    async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
+        asked, document = document, as_settled(document)
+        places = self._topology.places([document if d.key == document.key else d for d in world])
+        group = self._group(document, places)
+        record = await self._joined(group.place, record)
+        astray = why_astray(group.place, record, self._topology.names(world))
+        group = replace(group, joined=bool(record.made_in), astray=astray, lapsed=await self._lapsed(group, record))
+        spec, role = group.spec, group.place.role
+        desired = Desired(
+            key=document.key,
+            generation=document.generation,
+            size=0 if document.removed else spec.allocation.count,
+            slots=spec.allocation.logical_ids or None,
+            fingerprint=machine_identity.fingerprint(spec),
+            replace_sha=machine_identity.replace_sha(spec, group.instance, group.flavor),
+            max_surge=machine_identity.max_surge(spec),
+            max_unavailable=machine_identity.max_unavailable(spec, role),
+            role=role,
+            removed=document.removed,
+            formed=role is not Role.MANAGER or await self._may_be_formed(group),
+            hold=await self._hold(group),
+            hold_removal=(removed_first(group.place, places) or astray) if document.removed else "",
+            drains_max=int(role is not None and not group.ends),
+            limits=self._limits_of(group),
+            own=self._own,
+        )
+        memory = self._memories.setdefault(document.key, Memory(document.key, self._clock, self._poll_s))
+        actuator = GroupActuator(group, self._clusters, self._clock, self._drain_wait_s, self._tokens, memory)
+        poll_s = None if can(group.instance, Watchable) else self._poll_s
+        desired = standing_still(desired, asked, document)
+        return Resolved(
+            desired,
+            record,
+            actuator,
+            group.place.cluster,
+            poll_s,
+            refusal="" if document.removed else astray,
+            share=self._share(group, places),
+        )
+
+    def _share(self, group: Group, places: Sequence[Place]) -> Share:
+        """With whom it shares its Swarm, unless all of that goes."""
+        cluster = group.place.cluster
+        if group.place.role is None or group.ends or not cluster:
+            return Share()
+        others = [p.key for p in places if p.cluster == cluster and p.role is not None and p.key != group.place.key]
+        return Share(cluster, tuple(others), self._drain_wait_s)
+
+    async def _joined(self, place: Place, record: Record) -> Record:
+        """From now on its machines may be nodes of this cluster, whatever others there come to be."""
+        if place.role is not Role.WORKER or place.cluster in ("", record.made_in):
+            return record
+        return replace(record, made_in=place.cluster) if await self._is_formed(place.cluster) else record
+
+    def _limits_of(self, group: Group) -> Limits:
+        """Machines that join no Swarm, and whose engines do not boot on this host, are all made at once (W8): N39's ten
+        are about joins."""
+        if group.place.role is not None or can(group.instance, Reachable):
+            return self._limits
+        return replace(self._limits, parallel=self._burst)
+
+    def _group(self, document: SpecDocument, places: Sequence[Place]) -> Group:
+        spec = spec_of(document.spec)
+        if not isinstance(spec, GroupSpec):
+            raise BugError(f"{document.key} holds no group")
+        place = next(p for p in places if p.key == document.key)
+        managers = [p for p in places if p.cluster == place.cluster and p.role is Role.MANAGER]
+        return Group(
+            spec,
+            self._plugins.instance(spec.instance.plugin),
+            self._plugins.flavor(spec.flavor.plugin),
+            place,
+            ends=self._ends(place.cluster, managers),
+            first=first_spec(document),
+        )
+
+    def _ends(self, cluster: str, managers: Sequence[Place]) -> bool:
+        """Whether all that there is of the cluster is to go. One of the settings, or whose group was freed, stays."""
+        if not managers:
+            return bool(cluster) and cluster not in self._clusters.standing()
+        return all(p.removed for p in managers)
+
+    async def _is_formed(self, cluster: str) -> bool:
+        try:
+            return bool((await self._clusters.state(cluster)).id)
+        except NotReadyError:
+            return False
+
+    async def _may_be_formed(self, group: Group) -> bool:
+        """Whether its managers are a Swarm, or may be one that is not known yet: that of a state that was lost."""
+        try:
+            state = await self._clusters.state(group.place.cluster)
+            if state.id or state.bootstrap:
+                return bool(state.id)
+        except NotReadyError:
+            pass  # no manager was ever seen
+        try:
+            listed = await group.instance.describe({machine_identity.GROUP_TAG: group.spec.id})
+        except UnavailableError:
+            return True
+        return await self._clusters.are_in_a_swarm(await _managers(group.instance, listed))
+
+    async def _lapsed(self, group: Group, record: Record) -> str:
+        """Empty where that is nobody. Whether its machine is there is for a listing to tell."""
+        if group.place.role is not Role.MANAGER:
+            return ""
+        try:
+            founder = (await self._clusters.state(group.place.cluster)).bootstrap
+        except NotReadyError:
+            return ""
+        kept = {*group.spec.allocation.logical_ids, *(e.slot for e in record.ledger.entries)}
+        before, since_s = self._lapsing.get(record.key, ("", 0.0))
+        if founder != before or founder in kept:
+            before, since_s = self._lapsing[record.key] = (
+                "" if founder in kept else founder,
+                self._clock.monotonic_s(),
+            )
+        return before if self._clock.monotonic_s() - since_s >= LAPSE_S else ""
+
+    async def _hold(self, group: Group) -> str:
+        """Workers whose machines can't boot ahead are made only when there is a manager to join."""
+        if group.astray or group.place.role is not Role.WORKER or can(group.instance, Bootable):
+            return group.astray
+        try:
+            await self._clusters.manager(group.place.cluster)
+        except NotReadyError as error:
+            return str(error)
+        return ""
+
+    async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
+        self._memories.pop(document.key, None)
+        self._lapsing.pop(document.key, None)
+        place = next(p for p in self._topology.places(world) if p.key == document.key)
+        if place.role is Role.MANAGER:
+            await self._clusters.forget(place.cluster)
+
+
+async def _managers(instance: InstancePlugin, listed: Sequence[InstanceDescription]) -> tuple[ClusterManager, ...]:
+    """These machines with their engines' endpoints, which are empty for those that do not run. None where the plugin
+    knows no way to any."""
+    if not can(instance, Reachable):
+        return ()
+
+    async def one(machine: InstanceDescription) -> ClusterManager:
+        endpoint = await instance.endpoint(machine.id) if machine.life in (Life.RUNNING, Life.PENDING) else None
+        return ClusterManager(machine.logical_id or machine.id, endpoint or "")
+
+    return tuple(await asyncio.gather(*map(one, listed)))
+
+
+def _if_silent(health: MemberHealth) -> MemberHealth:
+    """Of a machine whose engine does not answer: its Swarm calls it healthy for 15 s more."""
+    if health.health is not Health.HEALTHY:
+        return health
+    return replace(health, health=Health.UNKNOWN, detail="its engine does not answer")
+
+
+class GroupActuator:
+    """Implements ports.Actuator for one group spec."""
+
+    def __init__(
+        self,
+        group: Group,
+        clusters: ClusterBook,
+        clock: Clock,
+        drain_wait_s: float,
+        tokens: TokenRotation,
+        memory: Memory | None = None,
+    ) -> None:
+        """`memory`: what was heard of the group's machines before."""
+        self._group, self._clusters, self._clock, self._drain_wait_s = group, clusters, clock, drain_wait_s
+        self._tokens = tokens
+        self._memory = memory or Memory(group.spec.key, clock, 0.0)
+        self._seen: dict[str, InstanceDescription] = {}
+
+    async def observe(self, desired: Desired) -> Observed:
+        group = self._group
+        try:
+            listed = await group.instance.describe({machine_identity.GROUP_TAG: group.spec.id})
+        except UnavailableError as error:
+            return Observed(silent=frozenset({EVERYTHING}), why=str(error))
+        if group.place.role is None or not (can(group.instance, Startable) and can(group.instance, Watchable)):
+            return await self._examine(group, listed)
+        observed = await self._examine_until_a_stop(group, listed)
+        self._memory.stopped = frozenset(m.id for m in observed.members if m.life is Life.STOPPED)
+        return observed
+
+    async def _examine_until_a_stop(self, group: Group, listed: Sequence[InstanceDescription]) -> Observed:
+        """A start needs no Swarm: a machine that has just stopped ends a slow look, with all health unknown."""
+        limit = asyncio.timeout(None)
+        stop = asyncio.create_task(self._await_stop(group, limit))
+        try:
+            async with limit:
+                return await self._examine(group, listed)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+        finally:
+            stop.cancel()
+        self._clusters.doubt(group.place.cluster)
+        self._seen = {d.id: d for d in stop.result()}
+        health = MemberHealth(Health.UNKNOWN, detail="the Swarm's managers or machines have not answered yet")
+        source = group.spec.instance.plugin
+        members = (machine_identity.member(d, health, (), source, self._made_of(d)) for d in self._seen.values())
+        return Observed(tuple(members), frozenset({HEALTH}))
+
+    async def _await_stop(self, group: Group, limit: asyncio.Timeout) -> Sequence[InstanceDescription]:
+        """Return the first listing with a newly stopped machine, and let `limit` expire."""
+        while True:
+            await self._clock.sleep(STOPS_POLL_S)
+            with suppress(SkepError):
+                listed = await group.instance.describe({machine_identity.GROUP_TAG: group.spec.id})
+                if any(d.life is Life.STOPPED and d.id not in self._memory.stopped for d in listed):
+                    limit.reschedule(asyncio.get_running_loop().time())
+                    return listed
+
+    async def _examine(self, group: Group, listed: Sequence[InstanceDescription]) -> Observed:
+        """Ask the flavor and the machines' engines about the listed machines."""
+        if group.place.role is Role.MANAGER:
+            await self._learn_managers(group, listed)
+        silent = set()
+        strays: Sequence[InstanceDescription] = ()
+        healths: Sequence[MemberHealth] = [UNKNOWN_HEALTH] * len(listed)
+        try:
+            await self._find(group, listed)
+            strays = await self._strays(group, listed)
+            healths = await self._healths(group, listed)
+        except (UnavailableError, NotReadyError) as error:
+            healths = [MemberHealth(Health.UNKNOWN, detail=str(error))] * len(listed)
+            self._clusters.doubt(group.place.cluster)
+            # Of a group that is being removed nobody can say then that nothing of it is left.
+            silent = {HEALTH} if listed or group.place.removed else set()
+        if group.place.role is not None and not group.ends:
+            await self._tokens.look(group.place.cluster, awaited=any(h.health is Health.UNKNOWN for h in healths))
+        self._seen = {d.id: d for d in (*listed, *strays)}
+        drifts = await self._drifts(group, listed)
+        source = group.spec.instance.plugin
+        members = [
+            *(
+                machine_identity.member(d, _if_silent(h) if drift is None else h, drift or (), source, self._made_of(d))
+                for d, h, drift in zip(listed, healths, drifts, strict=True)
+            ),
+            *(machine_identity.member(d, UNKNOWN_HEALTH, (), source) for d in strays),
+        ]
+        return Observed(tuple(members), frozenset(silent))
+
+    def _made_of(self, machine: InstanceDescription) -> str:
+        return machine_identity.made_of(machine.tags, self._group.spec, self._group.first)
+
+    async def _learn_managers(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
+        """Tell the cluster's document where its managers' engines are."""
+        known = tuple(manager for manager in await _managers(group.instance, listed) if manager.endpoint)
+        if known:
+            await self._clusters.learn(group.place.cluster, known)
+
+    async def _find(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
+        """NotReadyError where machines that may have joined a Swarm can't be looked up in it: they don't count as those
+        that have not joined."""
+        if group.astray and (listed or group.joined):
+            raise NotReadyError(group.astray)
+        if group.joined and not group.ends:
+            await self._clusters.state(group.place.cluster)
+        elif group.place.role is Role.WORKER and not group.place.removed and any(SWARM_TAG in d.tags for d in listed):
+            await self._clusters.manager(group.place.cluster)
+
+    async def _strays(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[InstanceDescription]:
+        if not can(group.flavor, Joins) or group.ends:
+            return ()
+        properties = group.spec.flavor.properties
+        try:
+            return await group.flavor.strays(properties, group.spec.id, listed, removed=group.place.removed)
+        except NotReadyError:
+            return ()
+
+    async def _healths(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
+        properties = group.spec.flavor.properties
+        if group.place.role is None:
+            return await self._memory.healths(group.flavor, properties, listed)
+        return await group.flavor.healthy(properties, listed) if listed else ()
+
+    async def _drifts(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[tuple[str, ...] | None]:
+        """Of each machine, the images that it lacks; None where its engine does not answer."""
+        plugin = group.instance
+        if not group.spec.images or group.place.removed or not can(plugin, HoldsImages):
+            return [()] * len(listed)
+        drifts = await asyncio.gather(*(self._drift(group, plugin, d) for d in listed))
+        self._memory.heard(all_answered=None not in drifts)
+        return drifts
+
+    async def _drift(
+        self, group: Group, plugin: HoldsImages, description: InstanceDescription
+    ) -> tuple[str, ...] | None:
+        """A machine that does not answer is not asked again in this turn."""
+        if description.life is not Life.RUNNING:
+            return ()
+        try:
+            async with asyncio.timeout(self._memory.patience_s):
+                outdated = await plugin.outdated_images(description.id, group.spec.images)
+        except (TimeoutError, UnavailableError):
+            return None
+        return tuple(f"image {image}" for image in outdated)
+
+    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        """Boot the machine while its cluster is made, load its images, then let it join.
+
+        A plugin that can't boot ahead may not know of requests: once its listing has what an earlier try made, it is
+        not asked again.
+        """
+        group = self._group
+        if not can(group.instance, Bootable) and self._is_made(entry):
+            return
+        if group.place.role is Role.MANAGER and entry.slot:
+            is_there = any(d.logical_id == group.lapsed for d in self._seen.values())
+            lapsed = "" if is_there else group.lapsed
+            await self._clusters.claim_bootstrap(group.place.cluster, entry.slot, lapsed)
+        spec = machine_identity.instance_spec(group.spec, entry)
+        if can(group.instance, Bootable):
+            await advance(Phase.PROVISION)
+            await self._boot(group, group.instance, spec, advance)
+        if group.place.role is not None:
+            # What joins no Swarm asks nobody anything here, and a phase costs a write.
+            await advance(Phase.PREPARE)
+        role, cluster = group.place.role, group.place.cluster
+        async with self._tokens.in_use(cluster):
+            prepared = await self._prepared(group, spec)
+            if role is not None:
+                await self._tokens.given(cluster, role)
+            await advance(Phase.PROVISION)
+            await self._provision(group.instance, prepared)
+
+    @staticmethod
+    async def _provision(instance: InstancePlugin, spec: InstanceSpec) -> None:
+        """Errors reach events and logs: no plugin's may tell what the machine was given."""
+        try:
+            await instance.provision(spec)
+        except (RejectedError, UnavailableError) as error:
+            raise type(error)(redacted(str(error), [spec.init])) from error
+
+    def _is_made(self, entry: Entry) -> bool:
+        """Our own plugins list a machine as running when there is nothing left to be done for its request."""
+        of_request = [d for d in self._seen.values() if d.tags.get(machine_identity.REQUEST_TAG) == entry.request]
+        return any(d.life is Life.RUNNING for d in of_request)
+
+    async def _boot(self, group: Group, instance: Bootable, spec: InstanceSpec, advance: Advance) -> None:
+        machine = await instance.boot(spec)
+        if group.spec.images and can(instance, HoldsImages):
+            outdated = await instance.outdated_images(machine, group.spec.images)
+            if outdated:
+                await advance(Phase.PROVISION)
+                await instance.load_images(machine, outdated)
+
+    async def _prepared(self, group: Group, spec: InstanceSpec) -> InstanceSpec:
+        """A flavor that knows of no cluster of ours may ask others far away: it is asked once for each attempt."""
+
+        async def ask() -> InstanceSpec:
+            return await group.flavor.prepare(group.spec.flavor.properties, spec, group.spec.allocation)
+
+        if group.place.role is None:
+            return await self._memory.prepared(spec.logical_id or "", ask)
+        deadline_s = self._clock.monotonic_s() + PREPARE_WAIT_S
+        while True:
+            try:
+                return await ask()
+            except NotReadyError:
+                if self._clock.monotonic_s() >= deadline_s:
+                    raise
+            await self._clock.sleep(PREPARE_POLL_S)
+
+    async def start(self, desired: Desired, member: Member) -> None:
+        plugin = self._group.instance
+        if not can(plugin, Startable):
+            raise BugError(f"{member.id} is stopped, and its plugin can't start machines")
+        await plugin.start(member.id)
+
+    async def stop(self, desired: Desired, member: Member) -> None:
+        raise BugError("machines are not stopped to be kept")
+
+    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        group = self._group
+        if not can(group.instance, HoldsImages):
+            raise BugError(f"nothing of {member.id} can be mended in place")
+        outdated = await group.instance.outdated_images(member.id, group.spec.images)
+        if outdated:
+            await advance(Phase.BEGUN)
+            await group.instance.load_images(member.id, outdated)
+
+    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
+        raise BugError("machines carry tags or are not ours: there is nothing to adopt")
+
+    async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        """Take the machine out of its cluster, then destroy it. Every step may be repeated (semantics.md N5)."""
+        group = self._group
+        description = self._seen.get(member.id)
+        if description is not None and entry.phase is not Phase.DESTROYED:
+            request = DrainRequest(self._drain_wait_s, dead=member.life is not Life.RUNNING, cluster_ends=group.ends)
+            try:
+                await group.flavor.drain(group.spec.flavor.properties, description, request, advance)
+            except NotReadyError:
+                await self._lend_its_vote(member)
+                raise
+        await advance(Phase.DESTROYED)
+        if member.life is not Life.GONE:
+            await group.instance.destroy(member.id)
+
+    async def _lend_its_vote(self, member: Member) -> None:
+        """A manager that stopped while it was being demoted may be what the majority lacks to let it go."""
+        group = self._group
+        stopped = member.life is Life.STOPPED and group.place.role is Role.MANAGER and not group.ends
+        if stopped and can(group.instance, Startable):
+            await group.instance.start(member.id)

@@ -1,0 +1,292 @@
+"""Preview."""
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+
+from skep.controller import machine_identity
+from skep.controller.admission import ReadRecord
+from skep.controller.clusters import Topology
+from skep.controller.reconciler import Reconciler, Seen, differs_from_backup
+from skep.controller.repository import (
+    Catalog,
+    is_wanted,
+    lasting_pause,
+    lives_after,
+)
+from skep.controller.revisions import as_begun, as_settled, fields, revision_at
+from skep.model.plan import Action, ActionKind, Plan, Reason
+from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
+from skep.model.state import EVERYTHING, Desired, Ledger, Observed
+from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView
+from skep.planner import container_spec, service_spec
+from skep.planner.messages import (
+    EVERYWHERE,
+    MADE_ANEW,
+    TRIED_AGAIN,
+    explain_action,
+    explain_field,
+    explain_note,
+    pace,
+    pace_on_engines,
+)
+from skep.planner.planner import of_members, of_replicas
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, spec_of
+
+# --- What a spec does to the members that are there, told from the last look: no engine is asked for it.
+
+REPLACING = ("TaskTemplate", "EndpointSpec")
+"""Parts of a service for which a Swarm replaces its containers."""
+
+
+class Consequences:
+    """Asked by plan before, and by apply, scale, rollback and delete afterwards, so that both tell the same."""
+
+    def __init__(self, topology: Topology, seen: Callable[[Key], Seen | None], record: ReadRecord) -> None:
+        self._topology, self._seen, self._record = topology, seen, record
+
+    async def of(
+        self, before: SpecDocument | None, after: Spec, *, adopt: bool = False, resolve: bool = False
+    ) -> tuple[EffectView, ...]:
+        """The effects of the spec `after` on the members of `before`. Empty if the members are unknown."""
+        seen = self._seen(after.key)
+        if (seen is None and before is not None) or (adopt and (seen is None or not seen.observed.members)):
+            return ()
+        if seen is not None and EVERYTHING in seen.observed.silent:
+            return ()
+        if isinstance(after, GroupSpec):
+            return await self._of_group(before, after, seen)
+        if self.is_unaccounted(after.key):
+            return ()
+        effects = await self._of_workload(before, after, seen)
+        may_roll = resolve and "@" not in after.image and not _pause(before)
+        return _kept_unless("resolve", effects) if may_roll else effects
+
+    def is_unaccounted(self, key: Key) -> bool:
+        """Whether the members follow a spec that the restored history lacks."""
+        seen = self._seen(key)
+        return seen is not None and differs_from_backup(seen.desired)
+
+    async def of_removal(self, document: SpecDocument) -> tuple[EffectView, ...]:
+        """What goes with the key."""
+        if document.fault:
+            return ()
+        spec = spec_of(document.spec)
+        if isinstance(spec, GroupSpec):
+            return await self.of(document, replace(spec, allocation=replace(spec.allocation, size=0, logical_ids=())))
+        return await self.of(document, replace(spec, count=0, mode="replicated"))
+
+    async def _of_group(
+        self, before: SpecDocument | None, spec: GroupSpec, seen: Seen | None
+    ) -> tuple[EffectView, ...]:
+        desired = Desired(
+            spec.key,
+            0,
+            spec.allocation.count,
+            machine_identity.fingerprint(spec),
+            slots=spec.allocation.logical_ids or None,
+            replace_sha=self._topology.replace_sha(spec),
+            paused=_pause(before),
+        )
+        observed = seen.observed if seen else Observed()
+        return of_members(desired, observed, await self._ledger(spec.key, seen))
+
+    async def _ledger(self, key: Key, seen: Seen | None) -> Ledger:
+        return (await self._record(key)).ledger if seen else Ledger()
+
+    async def _of_workload(
+        self, before: SpecDocument | None, spec: WorkloadSpec, seen: Seen | None
+    ) -> tuple[EffectView, ...]:
+        if seen is None or before is None or before.fault:
+            return of_replicas(0, spec.count, current=0) if before is None else ()
+        record = await self._record(spec.key)
+        followed = _workload((as_begun if seen.desired.in_place else as_settled)(before).spec)
+        revision = revision_at(before.history, record.settled)
+        settled = _workload(revision.spec) if revision and not revision.removed else followed
+        if seen.desired.in_place and any(member.rolled_back for member in seen.observed.members):
+            followed = settled
+        if _pause(before):
+            spec = replace(followed, count=spec.count)
+        if seen.desired.in_place:
+            effects = _of_service(followed, settled, spec, seen.observed)
+        else:
+            desired = replace(_of_containers(followed, settled, spec, seen.desired), paused=_pause(before))
+            effects = of_members(desired, seen.observed, record.ledger)
+        return effects if followed.constraints == spec.constraints else _kept_unless("move", effects)
+
+
+def _workload(text: bytes) -> WorkloadSpec:
+    spec = spec_of(text)
+    assert isinstance(spec, WorkloadSpec)
+    return spec
+
+
+def _kept_unless(effect: str, effects: tuple[EffectView, ...]) -> tuple[EffectView, ...]:
+    """Marks the kept containers with a conditional effect: only the cluster can tell whether they stay."""
+    return tuple(replace(one, effect=effect) if one.effect == "keep" else one for one in effects)
+
+
+def _of_service(
+    followed: WorkloadSpec, settled: WorkloadSpec, spec: WorkloadSpec, observed: Observed
+) -> tuple[EffectView, ...]:
+    """During a rollout, some tasks run the `followed` spec and the others still run the `settled` one."""
+    there = sum(member.wanted for member in observed.members)
+    if spec.mode == "global" != followed.mode:
+        return of_replicas(there, 0, current=0)  # how many nodes fit, the Swarm will tell
+    is_rolling = _is_other_service(settled, followed)
+    old = sum(max(0, member.running - member.updated) for member in observed.members) if is_rolling else 0
+    counts = ((settled, old), (followed, max(0, there - old)))
+    current = sum(count for template, count in counts if not _is_other_service(template, spec))
+    return of_replicas(there, there if spec.mode == "global" else spec.count, current=current)
+
+
+def _of_containers(followed: WorkloadSpec, settled: WorkloadSpec, spec: WorkloadSpec, desired: Desired) -> Desired:
+    """The desired state under `spec`. Its fingerprint is empty unless existing containers may have its template."""
+    if spec.mode != "global":
+        size = max(0, spec.count - len(desired.done))
+    else:
+        size = desired.size if followed.mode == "global" else len(desired.sources)
+    known = ((followed, desired.fingerprint), (settled, desired.settled))
+    fingerprint = next((one for template, one in known if not _is_other_container(template, spec)), "")
+    return replace(desired, size=size, fingerprint=fingerprint)
+
+
+def of_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectView, ...]:
+    """What becomes of members that are there before their key is, such as those of a state that was lost."""
+    if not desired.in_place or not isinstance(spec, WorkloadSpec):
+        return of_members(desired, observed, Ledger())
+    there = sum(member.running for member in observed.members)
+    is_other = any(path.startswith(REPLACING) for member in observed.members for path in member.drift)
+    return of_replicas(there, there if spec.mode == "global" else spec.count, current=0 if is_other else there)
+
+
+def _pause(before: SpecDocument | None) -> str:
+    """Who stopped roll-outs for longer than until the next spec comes."""
+    return before.paused.who if before and before.paused and not before.paused.automatic else ""
+
+
+def _is_other_service(old: WorkloadSpec, new: WorkloadSpec) -> bool:
+    """Whether the Swarm replaces the tasks: for another template, and for other ports (IsTaskDirty of SwarmKit)."""
+    return old.mode != new.mode or _of_tasks(old) != _of_tasks(new)
+
+
+def _of_tasks(spec: WorkloadSpec) -> object:
+    names = service_spec.Names(
+        {ref.source: ref.source for ref in spec.secrets},
+        {ref.source: ref.source for ref in spec.configs},
+        {name: name for name in spec.networks},
+    )
+    rendered = service_spec.render(spec, spec.image, "", names)
+    template = rendered["TaskTemplate"]
+    assert isinstance(template, Mapping)
+    return service_spec.pruned({**template, "Placement": None, "Ports": rendered["EndpointSpec"]})
+
+
+def _is_other_container(old: WorkloadSpec, new: WorkloadSpec) -> bool:
+    return container_spec.render(old, old.image, "") != container_spec.render(new, new.image, "")
+
+
+# --- The dry run: what would be done to what, and why, by the very planner that will do it.
+
+
+class Preview:
+    """Asks the reconcilers what they would do; changes nothing."""
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        reconciler: Callable[[Kind], Reconciler],
+        consequences: Consequences,
+        awaits_apply: Callable[[Key], bool],
+    ) -> None:
+        """`awaits_apply`: as of Intake, for the same spec would be a new generation then."""
+        self._catalog, self._reconciler = catalog, reconciler
+        self._consequences, self._awaits_apply = consequences, awaits_apply
+
+    async def plan(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
+        """One plan for each spec, as if all of them had been accepted."""
+        there = {d.key: d for d in await self._catalog.list()}
+        wanted = {
+            s.key: _as_if(s, await self._catalog.before(s.key), options, again=self._awaits_apply(s.key)) for s in specs
+        }
+        world = tuple({**there, **wanted}.values())
+        return tuple([await self._one(wanted[s.key], there.get(s.key), world) for s in specs])
+
+    async def _one(self, wanted: SpecDocument, before: SpecDocument | None, world: Sequence[SpecDocument]) -> PlanView:
+        desired, observed, plan = await self._reconciler(wanted.key.kind).preview(wanted, world)
+        actions = tuple(_action(plan, a) for a in plan.actions)
+        notes = tuple(explain_note(n, plan.key.name) for n in plan.notes)
+        change = change_of(before, wanted)
+        if change == "unchanged":
+            return PlanView(str(wanted.key), change, actions, notes)
+        notes += _pace(before, spec_of(wanted.spec), plan) if before and change == "configured" else ()
+        other = fields(before.spec, wanted.spec) if before is not None and change == "configured" else ()
+        earlier = before or await self._catalog.before(wanted.key)
+        spec = spec_of(wanted.spec)
+        resolve = wanted.resolve == wanted.generation
+        is_found = self._consequences.is_unaccounted(wanted.key) or any(
+            before is None or member.foreign for member in observed.members
+        )
+        if is_found:
+            effects = of_found(desired, observed, spec)
+        else:
+            effects = await self._consequences.of(earlier, spec, resolve=resolve)
+        is_retried = not (other or is_found) and change == "configured" and self._awaits_apply(wanted.key)
+        return PlanView(
+            str(wanted.key),
+            change,
+            actions,
+            (*notes, TRIED_AGAIN) if is_retried else notes,
+            changed=tuple(map(explain_field, other)),
+            fields=other,
+            effects=effects,
+        )
+
+
+def _as_if(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
+    """The document that accepting this spec would make."""
+    text, resolve = to_json(spec), options.resolve and isinstance(spec, WorkloadSpec)
+    if before is None:
+        return SpecDocument(spec.key, "", 1, False, text, (), adopt=options.adopt, resolve=int(resolve))
+    if not (again or resolve) and is_wanted(before, text, options.adopt):
+        return before
+    return replace(
+        before,
+        generation=before.generation + 1,
+        removed=False,
+        spec=text,
+        uid="" if before.removed else before.uid,
+        lives=lives_after(before),
+        fault="",
+        adopt=options.adopt,
+        paused=lasting_pause(before),
+        resolve=before.generation + 1 if resolve else before.resolve,
+    )
+
+
+def _pace(before: SpecDocument, spec: Spec, plan: Plan) -> tuple[str, ...]:
+    """How replicas are replaced where the template changes: by a Swarm, or by skep where one has to go first."""
+    if not isinstance(spec, WorkloadSpec):
+        return ()
+    outdated = [a for a in plan.actions if a.reason is Reason.OUTDATED]
+    old = None if before.fault else spec_of(before.spec)
+    if isinstance(old, WorkloadSpec) and old.mode != spec.mode and any(a.kind is ActionKind.UPDATE for a in outdated):
+        return (MADE_ANEW + (EVERYWHERE if spec.mode == "global" else ""),)
+    by_swarm = any(a.kind is ActionKind.UPDATE and any(d.startswith(REPLACING) for d in a.detail) for a in outdated)
+    if any(a.kind is not ActionKind.UPDATE for a in outdated):
+        told = pace_on_engines(spec)
+    else:
+        told = pace(spec) if by_swarm else ""
+    return (told,) if told else ()
+
+
+def _action(plan: Plan, action: Action) -> ActionView:
+    text = explain_action(plan.key.kind, action)
+    return ActionView(action.kind.value, action.reason.value, action.slot or "", action.member, text)
+
+
+def change_of(before: SpecDocument | None, after: SpecDocument) -> str:
+    """What an apply does, or would do: created, configured or unchanged."""
+    if before is None or before.removed:
+        return "created"
+    return "unchanged" if before.generation == after.generation else "configured"

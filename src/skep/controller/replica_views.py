@@ -1,0 +1,325 @@
+"""One row for each container or task."""
+
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from urllib.parse import urlsplit
+
+from skep.controller.container_inventory import Found
+from skep.controller.containers import ContainerActuator
+from skep.controller.reconciler import Seen
+from skep.controller.service_status import ENDED, FAILED, STOPPED, error_of
+from skep.controller.services import ServiceActuator, Workload
+from skep.model.engine import BY_ITSELF, LIVE, ClusterKind, ClusterSight, Node, Task
+from skep.model.errors import SkepError
+from skep.model.spec import Kind
+from skep.model.state import Entry, Failure, Health, Ledger, Life, Member, Role
+from skep.model.views import KeyView, MemberView
+from skep.planner.constraints import may_run
+from skep.planner.forecast import LEFT_ALONE, Next, Opening, Outlook
+from skep.planner.members import follows_newest
+from skep.planner.messages import explain_entry
+
+# --- The moment at which somebody asks, and what is yet to come as seen from it.
+
+
+@dataclass(frozen=True, slots=True)
+class Now:
+    """The moment of the request on both clocks."""
+
+    monotonic_s: float
+    wall_s: float
+
+
+def with_next(view: MemberView, coming: Next, now: Now) -> MemberView:
+    """The row with what comes next, and when: on the wall clock, for people."""
+    error = coming.error or view.last_error
+    if not coming.at_s:
+        return replace(view, next=coming.text, last_error=error)
+    in_s = max(0.0, coming.at_s - now.monotonic_s)
+    return replace(view, next=coming.text, next_in_s=in_s, next_at_s=now.wall_s + in_s, last_error=error)
+
+
+def lasting(seconds: float) -> str:
+    """`12 s`, `3 min`, `2 h`: how long something has lasted, for a sentence."""
+    for unit, size in (("h", 3600), ("min", 60)):
+        if seconds >= size:
+            return f"{int(seconds // size)} {unit}"
+    return f"{int(seconds)} s"
+
+
+# --- What people are shown of a workload's containers: made from the last observation, so that no engine is asked.
+
+HERE = "localhost"
+"""Where an engine publishes ports that is reached by a socket of this host."""
+
+_ORDER = (Life.RUNNING, Life.UNKNOWN, Life.PENDING, Life.STOPPED, Life.DEAD, Life.GONE)
+
+
+def with_containers(view: KeyView, seen: Seen, actuator: ContainerActuator, ledger: Ledger, now: Now) -> KeyView:
+    """One row for each container, those that ended last, and for each that is missing; and `host:port` of each port
+    that is published."""
+    sight, found = actuator.sight(), {f.container.id: f for f in actuator.found}
+    silent_s = actuator.silences()
+    look = outlook_of(seen, ledger, now, actuator.losses())
+    page = _ContainerRows(view.name, seen, look, found, hosts_of(sight), names_of(sight), silent_s, now)
+    running = [f for f in actuator.found if f.container.state == "running"]
+    there = [page.row(m) for m in sorted(seen.observed.members, key=_order) if m.id in page.found]
+    missing = [page.missing(o) for o in look.openings if not look.is_told_by_the_dead(o)]
+    return replace(
+        view,
+        members=(*there, *missing),
+        endpoints=tuple(address for f in running for address in page.addresses(f)),
+        waiting=(*view.waiting, *_lost(sight, silent_s), *_others(actuator)),
+    )
+
+
+def outlook_of(seen: Seen, ledger: Ledger, now: Now, lost_s: Mapping[str, float] | None = None) -> Outlook:
+    """What comes next after the last look."""
+    return Outlook(seen.desired, seen.observed, ledger, seen.plan, seen.at_s, now.monotonic_s, lost_s or {})
+
+
+def _order(member: Member) -> tuple[int, int, str, str]:
+    """By life, then by number: 10 comes after 9."""
+    slot = member.slot or ""
+    return (_ORDER.index(member.life), len(slot), slot, member.id)
+
+
+def names_of(sight: ClusterSight) -> Mapping[str, str]:
+    """What people call each engine: its host's own name where the URL is all that tells it from the others."""
+    often = Counter(e.hostname for e in sight.engines)
+    return {e.source: e.hostname for e in sight.engines if "://" in e.source and e.hostname and often[e.hostname] == 1}
+
+
+def hosts_of(sight: ClusterSight) -> Mapping[str, str]:
+    """Where the ports of each engine are published. A classic Swarm's are on nodes whose addresses it does not tell."""
+    if sight.kind is ClusterKind.CLASSIC:
+        return {}
+    return {e.source: host for e in sight.engines if (host := _host(e.endpoint))}
+
+
+def _host(endpoint: str) -> str:
+    """The host of an engine's URL; empty for a docker context, which only its adapter can read."""
+    url = urlsplit(endpoint)
+    return {"unix": HERE, "context": ""}.get(url.scheme, url.hostname or "")
+
+
+@dataclass(frozen=True, slots=True)
+class _ContainerRows:
+    name: str
+    seen: Seen
+    look: Outlook
+    found: Mapping[str, Found]
+    hosts: Mapping[str, str]
+    names: Mapping[str, str]
+    silent_s: Mapping[str, float]
+    now: Now
+
+    def row(self, member: Member) -> MemberView:
+        found, ended = self.found[member.id], self.look.restarts(member.slot)
+        view = MemberView(
+            id=member.id[:12],
+            slot=f"{self.name}.{member.slot}",
+            life="completed" if member.completed else member.life.value,
+            health=member.health.value,
+            current=follows_newest(self.seen.desired, member),
+            running=member.running,
+            node=self._node(found),
+            address=next(iter(self.addresses(found)), ""),
+            age_s=max(0.0, self.now.wall_s - member.created_s) if member.created_s else 0.0,
+            doing=self._doing(self.look.entry_of(member)),
+            detail=self._detail(member, ended),
+            restarts=ended.count if ended else 0,
+            last_error=self._error(member, ended),
+        )
+        return with_next(view, self.look.of(member), self.now)
+
+    def missing(self, opening: Opening) -> MemberView:
+        """One that is wanted and not there; what makes it says where."""
+        entry, ended = opening.entry, self.look.restarts(opening.slot)
+        source = entry.source if entry else ""
+        view = MemberView(
+            id="",
+            slot=f"{self.name}.{opening.slot}",
+            life="creating" if entry else "missing",
+            health=Health.UNKNOWN.value,
+            node=self.names.get(source, source),
+            doing=self._doing(entry),
+            restarts=ended.count if ended else 0,
+            last_error=ended.message if ended else "",
+        )
+        return with_next(view, opening.next, self.now)
+
+    def addresses(self, found: Found) -> tuple[str, ...]:
+        host = self.hosts.get(found.source, "")
+        shown = f"[{host}]" if ":" in host else host
+        return tuple(f"{shown}:{published}" for published, _, _ in found.container.ports) if host else ()
+
+    def _node(self, found: Found) -> str:
+        """A classic Swarm tells where it has placed each (semantics.md 5.4)."""
+        return found.container.node or self.names.get(found.source, found.source)
+
+    def _doing(self, entry: Entry | None) -> str:
+        return explain_entry(Kind.WORKLOAD, entry) if entry else ""
+
+    def _detail(self, member: Member, ended: Failure | None) -> str:
+        """How it ended; of one that runs, how often those before it did."""
+        if member.life is Life.DEAD or ended is None:
+            return member.detail
+        history = f"ended before: {ended.count}, the last one {ended.message}"
+        return "; ".join(text for text in (member.detail, history) if text)
+
+    def _error(self, member: Member, ended: Failure | None) -> str:
+        """Why it is not well; else how the last one of its slot ended."""
+        silent_s = self.silent_s.get(member.source)
+        if member.life is Life.UNKNOWN and silent_s is not None:
+            return f"its engine has not answered for {lasting(silent_s)}"
+        if member.life is Life.DEAD and not member.completed:
+            return member.detail
+        return ended.message if ended else ""
+
+
+def _lost(sight: ClusterSight, silent_s: Mapping[str, float]) -> tuple[str, ...]:
+    """W35: engines that are lost. What lived there shows again when they are back."""
+    return tuple(
+        f"{e.source} is lost, for it has not answered for {lasting(silent_s.get(e.source, 0.0))}: what ran there is "
+        f"replaced, and what is too many is removed when it is back ({e.error})"
+        for e in sight.engines
+        if e.lost
+    )
+
+
+def _others(actuator: ContainerActuator) -> tuple[str, ...]:
+    """Containers that bear our names and came from another life of the workload."""
+    if not actuator.foreign:
+        return ()
+    places = ", ".join(sorted({f.source for f in actuator.foreign}))
+    return (f"containers of another {actuator.workload.spec.name} on {places} are left alone: {len(actuator.foreign)}",)
+
+
+# --- What people are shown of a service's tasks: how each replica is, what befell it, and what the Swarm does next.
+
+RESTART_DELAY_S = 5.0
+"""What Swarm waits before it starts the next task of a slot, as skep leaves it (semantics.md W31)."""
+
+_NEXT = {
+    "new": "placed",
+    "pending": "placed",
+    "allocated": "placed",
+    "assigned": "started",
+    "accepted": "started",
+    "preparing": "started when its node has the image",
+    "ready": "started",
+    "starting": "counts as available when its health check passes",
+}
+"""By the state of a task that shall run."""
+
+
+async def with_tasks(view: KeyView, actuator: ServiceActuator, now: Now) -> KeyView:
+    """One row for each task that shall run, and for each replica of which the last one has ended for good."""
+    nodes = await _nodes(actuator.workload)
+    shown = _TaskRows(view, actuator.workload, nodes, now).rows(_by_place(actuator.tasks))
+    running = [t for t in actuator.tasks if t.runs]
+    return replace(view, members=tuple(shown), endpoints=_endpoints(actuator.workload, running, nodes))
+
+
+async def _nodes(workload: Workload) -> Mapping[str, Node]:
+    if workload.engine is None:
+        return {}
+    try:
+        return {n.id: n for n in await workload.engine.nodes()}
+    except SkepError:
+        return {}
+
+
+def _by_place(tasks: Sequence[Task]) -> Mapping[tuple[int, str], Sequence[Task]]:
+    """The tasks of each replica, the oldest first: a global service has one on each node, and no slots."""
+    found: dict[tuple[int, str], list[Task]] = {}
+    for task in sorted(tasks, key=lambda t: (t.created_s, t.id)):
+        found.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class _TaskRows:
+    view: KeyView
+    workload: Workload
+    nodes: Mapping[str, Node]
+    now: Now
+
+    def rows(self, places: Mapping[tuple[int, str], Sequence[Task]]) -> list[MemberView]:
+        """Of each replica. The Swarm may scale down any of them, and what such a one left behind is not shown."""
+        live = sum(_is_live(tasks) for tasks in places.values())
+        spare = len(places) if self.workload.spec.mode == "global" else self.workload.spec.count - live
+        found: list[MemberView] = []
+        for _, tasks in sorted(places.items()):
+            shown = [t for t in tasks if t.desired_state in LIVE]
+            if not shown and spare > 0 and self._is_told(tasks[-1]):
+                shown, spare = [tasks[-1]], spare - 1
+            found += [self._row(t, [other for other in tasks if other.id != t.id]) for t in shown]
+        return found
+
+    def _is_told(self, task: Task) -> bool:
+        """Whether one that is the last of its replica, and not to run any more, is still of interest."""
+        return task.desired_state != "remove" and (task.state in BY_ITSELF or self._was_stopped(task))
+
+    def _was_stopped(self, task: Task) -> bool:
+        """By the Swarm, which makes no other: one of a job, or of what may end only so often (W38)."""
+        spec, node = self.workload.spec, self.nodes.get(task.node_id)
+        counts = spec.restart.once or (spec.restart.attempts_max and (node is None or may_run(spec, node)))
+        return bool(counts) and task.state in ENDED - BY_ITSELF
+
+    def _row(self, task: Task, others: Sequence[Task]) -> MemberView:
+        """`others` are those of the same replica that the Swarm remembers, five unless it was told otherwise.
+        Tasks of another release are neither restarts nor errors of this one."""
+        node, running = self.nodes.get(task.node_id), task.state == "running"
+        ended = [t for t in others if t.state in BY_ITSELF]
+        error = error_of(self.workload.spec, task)
+        of_release = [t for t in ended if t.template == task.template]
+        errors = [e for e in (*(error_of(self.workload.spec, t) for t in of_release), error) if e]
+        text, at_s = self._next(task, ended)
+        return MemberView(
+            id=task.id[:12],
+            slot=f"{self.view.name}.{task.slot}" if task.slot else self.view.name,
+            life=task.state,
+            health=(Health.HEALTHY if running else Health.UNKNOWN).value,
+            running=int(running),
+            node=node.hostname if node else task.node_id,
+            age_s=max(0.0, self.now.wall_s - task.since_s) if task.since_s else 0.0,
+            address=next((f"{node.addr}:{published}" for published, _ in task.ports if node), ""),
+            detail=error or (STOPPED if self._was_stopped(task) else ""),
+            restarts=len(of_release),
+            last_error=errors[-1] if errors else "",
+            next=text,
+            next_in_s=max(0.0, at_s - self.now.wall_s) if at_s else -1.0,
+            next_at_s=at_s,
+        )
+
+    def _next(self, task: Task, ended: Sequence[Task]) -> tuple[str, float]:
+        """What the Swarm does with it, and when on the wall clock; 0 where no time decides."""
+        if self.view.removed:
+            return "removed", 0.0
+        if task.desired_state == "ready":
+            since_s = max((t.since_s for t in ended), default=0.0)
+            due_s = since_s + RESTART_DELAY_S
+            return "started by the Swarm", due_s if since_s and due_s > self.now.wall_s else 0.0
+        restart = self.workload.spec.restart
+        if self._was_stopped(task) and not restart.once and self.workload.spec.mode != "global":
+            return "made again, with all others", 0.0
+        if task.state in FAILED or self._was_stopped(task) or (task.state == "complete" and not restart.once):
+            return (LEFT_ALONE if restart.once or restart.attempts_max else "made again by the Swarm"), 0.0
+        if task.state == "pending" and task.error:
+            return "placed when a node fits", 0.0
+        return _NEXT.get(task.state, ""), 0.0
+
+
+def _is_live(tasks: Sequence[Task]) -> bool:
+    return any(t.desired_state in LIVE for t in tasks)
+
+
+def _endpoints(workload: Workload, running: Sequence[Task], nodes: Mapping[str, Node]) -> tuple[str, ...]:
+    """`address:port` of each running container's host port, and of each port of the routing mesh, on a manager."""
+    hosts = [f"{nodes[t.node_id].addr}:{port}" for t in running if t.node_id in nodes for port, _ in t.ports]
+    managers = [n.addr for n in nodes.values() if n.role == Role.MANAGER.value]
+    mesh = [f"{managers[0]}:{p.published}" for p in workload.spec.ports if p.mode == "ingress" and managers]
+    return tuple(hosts + [m for m in mesh if not m.endswith(":0")])

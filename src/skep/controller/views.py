@@ -1,0 +1,322 @@
+"""Status views and their cache."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from skep.controller.containers import ContainerActuator
+from skep.controller.reconciler import Seen
+from skep.controller.replica_views import Now, outlook_of, with_containers, with_next, with_tasks
+from skep.controller.revisions import paused_by
+from skep.controller.services import ServiceActuator
+from skep.model.engine import ClusterKind, ClusterSight, EngineState
+from skep.model.errors import SkepError
+from skep.model.plan import ActionKind
+from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
+from skep.model.state import ClusterManager, ClusterState, Condition, ConditionType, Entry, Life, Member, Record
+from skep.model.views import ClusterView, EngineView, KeyView, Listed, MemberView
+from skep.planner.conditions import is_converged, unproven_s
+from skep.planner.forecast import Opening, Outlook
+from skep.planner.members import follows_newest
+from skep.planner.messages import explain_entry, explain_note
+from skep.ports import Engines
+from skep.store.documents import SpecDocument, spec_of
+
+# --- Reading: what people are shown of a key, from its spec, its record and the last look at it. Never acts.
+
+
+def key_view(document: SpecDocument, record: Record, seen: Seen | None, now: Now, trouble: str = "") -> KeyView:
+    """Without a look at the key yet (a moment after the start) only the spec's side is filled in."""
+    spec = spec_of(document.spec)
+    doing = tuple(explain_entry(document.key.kind, e) for e in record.ledger.entries)
+    view = KeyView(
+        key=str(document.key),
+        kind=document.key.kind.value,
+        name=document.key.name,
+        cluster=seen.cluster if seen else "",
+        role="",
+        image=spec.image if isinstance(spec, WorkloadSpec) else "",
+        desired=0 if document.removed else _count(spec),
+        current=0,
+        ready=0,
+        outdated=0,
+        generation=document.generation,
+        observed_generation=record.observed_generation,
+        converged=False,
+        removed=document.removed,
+        conditions=record.conditions,
+        doing=doing,
+        paused=paused_by(document),
+        given_up=document.paused is not None and document.paused.automatic,
+    )
+    if seen is not None:
+        view = _with_sight(view, document, record, seen, now)
+    if document.fault:
+        unread = Condition(ConditionType.WAITING, True, "SpecUnreadable", document.fault, now.wall_s)
+        return replace(view, converged=False, conditions=(unread,), waiting=(document.fault,))
+    return _in_trouble(view, trouble, now) if trouble else view
+
+
+def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
+    """A workload is unproven while its Swarm may still count the replicas of a lost machine."""
+    if view.kind != Kind.WORKLOAD.value or not view.converged or not view.current or view.cluster not in losses:
+        return view
+    return replace(view, unproven_s=max(view.unproven_s, losses[view.cluster]))
+
+
+def _in_trouble(view: KeyView, trouble: str, now: Now) -> KeyView:
+    """What the last look but one showed may be so no more: nothing counts as done until there was another one (W50)."""
+    since_s = now.wall_s - max(0.0, view.observed_age_s)
+    failed = Condition(ConditionType.UNREACHABLE, True, "LookFailed", f"the last look failed: {trouble}", since_s)
+    others = tuple(c for c in view.conditions if c.type is not ConditionType.UNREACHABLE)
+    return replace(view, converged=False, conditions=(*others, failed), waiting=(*view.waiting, failed.message))
+
+
+def _count(spec: GroupSpec | WorkloadSpec) -> int:
+    return spec.count if isinstance(spec, WorkloadSpec) else spec.allocation.count
+
+
+def _with_sight(view: KeyView, document: SpecDocument, record: Record, seen: Seen, now: Now) -> KeyView:
+    desired, members = seen.desired, seen.observed.members
+    fresh = record.observed_generation >= document.generation == desired.generation
+    converged = fresh and not document.removed and is_converged(desired, seen.observed, record.ledger)
+    converged = converged and not seen.plan.actions
+    owed_s = unproven_s(desired, seen.observed, record.ledger) if converged or desired.paused else 0.0
+    entries = {e.member: e for e in record.ledger.entries if e.member}
+    view = replace(
+        view,
+        role=desired.role.value if desired.role else "",
+        current=len(members),
+        ready=sum(m.healthy for m in members),
+        outdated=sum(not follows_newest(desired, m) for m in members),
+        converged=converged,
+        unproven_s=max(0.0, owed_s - seen.rested_s),
+        members=tuple(_member_view(document.key.kind, seen, m, entries.get(m.id), now) for m in members),
+        waiting=tuple(explain_note(n, document.key.name) for n in seen.plan.notes),
+        observed_age_s=now.monotonic_s - seen.at_s,
+    )
+    if document.key.kind is not Kind.WORKLOAD:
+        return view
+    return _counting_containers(view, seen) if desired.numbered else _counting_tasks(view, seen)
+
+
+def _counting_containers(view: KeyView, seen: Seen) -> KeyView:
+    """W53: what runs, each number once; what was only created or has ended is not counted."""
+    desired, members = seen.desired, seen.observed.members
+    active = [m for m in members if m.life is not Life.DEAD]
+    return replace(
+        view,
+        desired=desired.size + len(desired.done),
+        current=len({m.slot for m in members if m.life is Life.RUNNING}),
+        ready=len(desired.done) if desired.once else len({m.slot for m in members if m.healthy}),
+        completed=len(desired.done),
+        outdated=sum(not follows_newest(desired, m) for m in active),
+        members=(),
+    )
+
+
+def _counting_tasks(view: KeyView, seen: Seen) -> KeyView:
+    """A workload counts containers, not services (semantics.md W53)."""
+    members = seen.observed.members
+    running = sum(m.running for m in members)
+    desired = 0 if view.removed else sum(m.wanted for m in members) or view.desired
+    completed = sum(m.completed for m in members)
+    ready = completed if seen.desired.once else running
+    # Those of before that the newest template spares are told apart only when the Swarm is through.
+    newest = (m for m in members if follows_newest(seen.desired, m))
+    updated = sum(m.running if m.healthy else min(m.updated, m.running) for m in newest)
+    counts = replace(view, desired=desired, current=running, ready=ready, completed=completed)
+    return replace(counts, outdated=running - updated, members=())
+
+
+def _member_view(kind: Kind, seen: Seen, member: Member, entry: Entry | None, now: Now) -> MemberView:
+    return MemberView(
+        id=member.id,
+        slot=member.slot or "",
+        life=member.life.value,
+        health=member.health.value,
+        current=follows_newest(seen.desired, member),
+        running=member.running,
+        wanted=member.wanted,
+        age_s=max(0.0, now.wall_s - member.created_s) if member.created_s else 0.0,
+        doing=explain_entry(kind, entry) if entry else "",
+        detail="leader" if member.leader else member.detail,
+    )
+
+
+async def described(view: KeyView, seen: Seen | None, record: Record, now: Now) -> KeyView:
+    """The view with one row for each task, container or machine, what comes next for each, and those that are missing;
+    of a workload also the addresses at which it answers."""
+    if seen is None:
+        return view
+    if isinstance(seen.actuator, ContainerActuator):
+        return with_containers(view, seen, seen.actuator, record.ledger, now)
+    if isinstance(seen.actuator, ServiceActuator):
+        return await with_tasks(view, seen.actuator, now)
+    return _with_machines(view, seen, record, now)
+
+
+def _with_machines(view: KeyView, seen: Seen, record: Record, now: Now) -> KeyView:
+    """A row for each machine with what comes next for it, then one for each that is wanted and not there."""
+    look = outlook_of(seen, record.ledger, now)
+    rows = zip(view.members, seen.observed.members, strict=True)
+    there = [_with_outlook(row, member, look, record, now) for row, member in rows]
+    return replace(view, members=(*there, *(_opening_view(view, opening, now) for opening in look.openings)))
+
+
+def _with_outlook(row: MemberView, member: Member, look: Outlook, record: Record, now: Now) -> MemberView:
+    failures = [f for f in record.ledger.failures if f.subject == member.id and f.count]
+    restarts = sum(f.count for f in failures if f.kind is ActionKind.START)
+    told = replace(row, restarts=restarts, last_error=next((f.message for f in failures if f.message), ""))
+    return with_next(told, look.of(member), now)
+
+
+def _opening_view(view: KeyView, opening: Opening, now: Now) -> MemberView:
+    row = MemberView(id="", slot=opening.slot, life="creating" if opening.entry else "missing", health="unknown")
+    doing = explain_entry(Kind(view.kind), opening.entry) if opening.entry else ""
+    return with_next(replace(row, doing=doing), opening.next, now)
+
+
+# --- The views of all keys, each made anew only where something of it has changed: people and scripts ask for them
+# often, and of ten thousand keys few have changed since.
+
+MADE_AT_ONCE = 50
+"""Views that are made before others have their turn: 5 ms of work."""
+
+
+@dataclass(slots=True, eq=False)
+class _Entry:
+    """What is shown of a document. `made`: nothing of it has changed since. `at_s`: monotonic."""
+
+    document: SpecDocument
+    view: KeyView | None = None
+    made: bool = False
+    at_s: float | None = None
+
+
+class Board:
+    """`make` gives the view of a document, and when its key was looked at (monotonic; None: never)."""
+
+    def __init__(self, make: Callable[[SpecDocument], Awaitable[tuple[KeyView, float | None]]]) -> None:
+        self._make = make
+        self._entries: dict[Key, _Entry] = {}
+        self._by_document: dict[int, _Entry] = {}
+
+    def changed(self, key: Key) -> None:
+        """What is shown of the key may be so no more."""
+        if entry := self._entries.get(key):
+            entry.made = False
+
+    def looked(self, key: Key, now_s: float) -> None:
+        """It was looked at, and all was as before; but it was so for longer, which some wait for (W54)."""
+        if entry := self._entries.get(key):
+            if entry.view and entry.view.unproven_s and entry.at_s is not None:
+                left_s = entry.view.unproven_s - (now_s - entry.at_s)
+                entry.view = replace(entry.view, unproven_s=max(0.0, left_s))
+            entry.at_s = now_s
+
+    def gone(self, key: Key) -> None:
+        """There is nothing to be shown of it any more."""
+        if entry := self._entries.pop(key, None):
+            del self._by_document[id(entry.document)]
+
+    async def listed(self, documents: Sequence[SpecDocument], now_s: float) -> Listed:
+        """A view for each, in their order."""
+        known = self._by_document
+        entries = [known.get(id(document)) or self._entry(document) for document in documents]
+        made = 0
+        for entry in entries:
+            if not entry.made:
+                await self._fill(entry)
+                made += 1
+                if made % MADE_AT_ONCE == 0:
+                    await asyncio.sleep(0)
+        return Listed(
+            [entry.view for entry in entries if entry.view],
+            [-1.0 if entry.at_s is None else now_s - entry.at_s for entry in entries if entry.view],
+        )
+
+    def _entry(self, document: SpecDocument) -> _Entry:
+        self.gone(document.key)
+        entry = self._entries[document.key] = self._by_document[id(document)] = _Entry(document)
+        return entry
+
+    async def _fill(self, entry: _Entry) -> None:
+        """A group's view tells how old its machines are, so that it never stays as it is."""
+        entry.made = entry.document.key.kind is not Kind.GROUP
+        try:
+            entry.view, entry.at_s = await self._make(entry.document)
+        except BaseException:
+            entry.made = False
+            raise
+
+
+# --- What people are shown of clusters: made from what is known of their engines. Never acts.
+
+SETTINGS = "settings"
+"""The origin of a cluster that no group forms."""
+
+ANSWER_S = 3.0
+"""Who looks at clusters does not wait longer for a manager that hangs."""
+
+
+def static_view(sight: ClusterSight) -> ClusterView:
+    """A cluster of the settings."""
+    engines = tuple(_engine_view(e) for e in sight.engines)
+    return ClusterView(sight.name, sight.kind.value, SETTINGS, engines, sight.partitioned)
+
+
+def _engine_view(engine: EngineState) -> EngineView:
+    return EngineView(
+        name=engine.source,
+        endpoint=engine.endpoint,
+        kind=engine.kind.value,
+        state=_state_of(engine),
+        hostname=engine.hostname,
+        version=engine.version,
+        api_version=engine.api_version,
+        operating_system=engine.operating_system,
+        error=engine.error,
+    )
+
+
+def _state_of(engine: EngineState) -> str:
+    if engine.answers:
+        return "answering"
+    if engine.lost:
+        return "lost"
+    return "silent" if engine.heard or engine.error else "unknown"
+
+
+async def formed_view(state: ClusterState, engines: Engines) -> ClusterView:
+    """The cluster of a manager group, as its managers answer now; one that does not exist yet is unknown."""
+    managers = await asyncio.gather(*(_manager_view(m, engines) for m in state.managers))
+    kind = ClusterKind.SWARM if state.id else ClusterKind.UNKNOWN
+    return ClusterView(state.name, kind.value, str(Key(Kind.GROUP, state.name)), _in_order(managers))
+
+
+async def _manager_view(manager: ClusterManager, engines: Engines) -> EngineView:
+    """A manager that answers and can't decide says why in `error`."""
+    name, endpoint, kind = manager.name, manager.endpoint, ClusterKind.SWARM.value
+    try:
+        async with asyncio.timeout(ANSWER_S):
+            info = await engines.engine(endpoint).info()
+    except TimeoutError:
+        return EngineView(name, endpoint, kind, "silent", error=f"no answer within {ANSWER_S:.0f} s")
+    except SkepError as error:
+        return EngineView(name, endpoint, kind, "silent", error=str(error))
+    return EngineView(
+        name=name,
+        endpoint=endpoint,
+        kind=kind,
+        state="answering",
+        hostname=info.name,
+        version=info.version,
+        api_version=info.api_version,
+        operating_system=info.operating_system,
+        error=info.error,
+    )
+
+
+def _in_order(views: Sequence[EngineView]) -> tuple[EngineView, ...]:
+    return tuple(sorted(views, key=lambda v: v.name))

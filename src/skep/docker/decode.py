@@ -1,0 +1,490 @@
+"""JSON to containers, images, networks, events."""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+
+import msgspec
+from msgspec import Struct, field
+
+from skep.docker.errors import answer_kind, pull_kind
+from skep.model.engine import Container, EngineEvent, EngineInfo, Image, Network, Volume, platform
+from skep.model.errors import NotFoundError, RejectedError, SkepError, shortened
+from skep.model.json import JsonObject
+
+# --- What a classic Swarm manager takes and says otherwise than an Engine does (semantics.md 5.4).
+
+SHARES_OF_A_CORE = 1024
+"""An Engine's weight of one core; the manager counts cores, and weighs them by what the node has (5.4, 7)."""
+
+_NO_PLACE = ("no resources available", "Unable to find a node", "unable to find a node")
+"""Its scheduler says no: nothing was made."""
+
+_NO_IMAGE = (
+    "pull access denied",
+    "manifest unknown",
+    "manifest for ",
+    "repository does not exist",
+    "Error: image ",
+    "unauthorized: ",
+    "toomanyrequests",
+    "Get http",
+    'Get "http',
+)
+"""It pulls what is missing as a part of a creation, and answers 500 with the registry's words (5.4, 6)."""
+
+
+def classic_body(body: JsonObject) -> JsonObject:
+    """The body of a creation, with cores for weights. A part of a core is a whole one: it knows no parts."""
+    config = body.get("HostConfig")
+    shares = config.get("CpuShares") if isinstance(config, Mapping) else None
+    if not isinstance(config, Mapping) or not isinstance(shares, int) or not shares:
+        return body
+    return {**body, "HostConfig": {**config, "CpuShares": -(-shares // SHARES_OF_A_CORE)}}
+
+
+def create_kind(status: int, message: str) -> type[SkepError]:
+    """The meaning of a creation that failed. Whatever is not known for a refusal may have been done (W26)."""
+    if any(text in message for text in _NO_PLACE):
+        return RejectedError
+    if status >= 500 and any(text in message for text in _NO_IMAGE):
+        return pull_kind(status, message)
+    return answer_kind(status, message)
+
+
+def remove_kind(status: int, message: str) -> type[SkepError]:
+    """The meaning of a removal that failed: of what somebody else has removed, the manager passes on its engine's words
+    under another status, for as long as it remembers it."""
+    return NotFoundError if "No such container" in message else answer_kind(status, message)
+
+
+_NODE = " "
+_DETAIL = "└"
+_UNNAMED = "(unknown)"
+_DOWN = frozenset({"Unhealthy", "Disconnected", "Maintenance"})
+"""States that a node has which the manager reached before: what is on it is listed as Host Down."""
+
+
+def read_nodes(status: Sequence[Sequence[str]]) -> tuple[tuple[str, bool], ...]:
+    """The engines of `SystemStatus` in GET /info, and whether the manager reaches them: ` NAME` and its address, then
+    lines that begin with `└`. One that was never reached has no name, and nothing is on it."""
+    nodes: dict[str, bool] = {}
+    name = ""
+    for label, value in (line for line in status if len(line) == 2):
+        detail = label.strip().startswith(_DETAIL)
+        if label.startswith(_NODE) and not detail:
+            name = label.strip()
+            nodes[name] = True
+        elif detail and label.endswith(" Status") and value in _DOWN:
+            nodes[name] = False
+    nodes.pop(_UNNAMED, None)
+    return tuple(nodes.items())
+
+
+# --- The Engine API's JSON as the values of model/engine.py, the engine's own part: itself, images, networks, events.
+#
+# Pure. This and the other docker_read modules are the only places that know the API's field names.
+
+
+class _Id(Struct):
+    id: str = field(name="ID", default="")
+
+
+class _Peer(Struct, rename="pascal"):
+    addr: str = ""
+    node_id: str = field(name="NodeID", default="")
+
+
+class _SwarmInfo(Struct, rename="pascal"):
+    local_node_state: str = "inactive"
+    node_addr: str = ""
+    control_available: bool = False
+    error: str = ""
+    cluster: _Id | None = None
+    remote_managers: list[_Peer] | None = None
+    node_id: str = field(name="NodeID", default="")
+
+    @property
+    def own_address(self) -> str:
+        """Where a manager is reached by the other nodes, with its port."""
+        return next((one.addr for one in self.remote_managers or () if one.node_id == self.node_id), "")
+
+
+class InfoAnswer(Struct, rename="pascal"):
+    """GET /info."""
+
+    name: str = ""
+    server_version: str = ""
+    operating_system: str = ""
+    cgroup_version: str = "1"
+    driver: str = ""
+    labels: list[str] | None = None
+    architecture: str = ""
+    swarm: _SwarmInfo = field(default_factory=_SwarmInfo)
+    system_status: list[list[str]] | None = None
+    id: str = field(name="ID", default="")
+    os_type: str = field(name="OSType", default="linux")
+
+
+def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
+    """A manager that lost its quorum still says ControlAvailable, and why it can't control in Error.
+
+    A classic Swarm manager has no ID: its name stands for it.
+    """
+    swarm = answer.swarm
+    return EngineInfo(
+        id=answer.id or answer.name,
+        name=answer.name,
+        version=answer.server_version,
+        api_version=api_version,
+        operating_system=answer.operating_system,
+        swarm_state=swarm.local_node_state or "inactive",
+        node_id=swarm.node_id,
+        node_addr=swarm.node_addr,
+        control=swarm.control_available and not swarm.error,
+        cluster_id=swarm.cluster.id if swarm.cluster else "",
+        error=shortened(swarm.error),
+        cgroup_version=answer.cgroup_version,
+        storage_driver=answer.driver,
+        labels=dict(label.partition("=")[::2] for label in answer.labels or []),
+        os_type=answer.os_type,
+        architecture=answer.architecture,
+        classic=answer.server_version.startswith("swarm/"),
+        managers=len(swarm.remote_managers or ()),
+        nodes=read_nodes(answer.system_status or []),
+    )
+
+
+class VolumeAnswer(Struct, rename="pascal"):
+    """One of GET /volumes."""
+
+    name: str
+    labels: dict[str, str] | None = None
+    created_at: str = ""
+
+
+class VolumesAnswer(Struct, rename="pascal"):
+    """GET /volumes."""
+
+    volumes: list[VolumeAnswer] | None = None
+
+
+def read_volume(answer: VolumeAnswer) -> Volume:
+    """A volume."""
+    return Volume(name=answer.name, labels=answer.labels or {}, created_s=unix_s(answer.created_at))
+
+
+class _Pool(Struct, rename="pascal"):
+    subnet: str = ""
+
+
+class _Ipam(Struct, rename="pascal"):
+    config: list[_Pool] | None = None
+
+
+class _Attached(Struct):
+    address: str = field(name="IPv4Address", default="")
+
+
+class NetworkAnswer(Struct, rename="pascal"):
+    """One of GET /networks, or the same of an inspected one, which alone tells who is on it."""
+
+    id: str
+    name: str
+    driver: str = ""
+    scope: str = ""
+    labels: dict[str, str] | None = None
+    ipam: _Ipam | None = field(name="IPAM", default=None)
+    containers: dict[str, _Attached] | None = None
+
+
+def read_network(answer: NetworkAnswer) -> Network:
+    """A network; the addresses are those that were told."""
+    pools = (answer.ipam.config if answer.ipam else None) or []
+    addresses = (attached.address.partition("/")[0] for attached in (answer.containers or {}).values())
+    return Network(
+        id=answer.id or answer.name,
+        name=answer.name,
+        labels=answer.labels or {},
+        driver=answer.driver,
+        subnets=tuple(pool.subnet for pool in pools if pool.subnet),
+        addresses=tuple(sorted(address for address in addresses if address)),
+    )
+
+
+class ImageDetails(Struct, rename="pascal"):
+    """GET /images/NAME/json."""
+
+    id: str
+    repo_digests: list[str] | None = None
+    os: str = ""
+    architecture: str = ""
+
+
+class _ManifestPlatform(Struct):
+    os: str = ""
+    architecture: str = ""
+
+
+class _Descriptor(Struct):
+    digest: str
+
+
+class ManifestAnswer(Struct):
+    """GET /distribution/NAME/json."""
+
+    descriptor: _Descriptor = field(name="Descriptor")
+    platforms: list[_ManifestPlatform] | None = field(name="Platforms", default=None)
+
+
+def read_platforms(answer: ManifestAnswer) -> tuple[str, ...]:
+    """As `linux/amd64`. What is listed beside an image, such as how it was built, has none."""
+    found = (platform(one.os, one.architecture) for one in answer.platforms or [])
+    return tuple(dict.fromkeys(filter(None, found)))
+
+
+def read_image(answer: ImageDetails) -> Image:
+    """An image. One that was built here may be listed with a digest that is none."""
+    return Image(answer.id, tuple(digest for digest in answer.repo_digests or [] if not digest.startswith("<none>")))
+
+
+class ImageAnswer(Struct, rename="pascal"):
+    """One of GET /images/json."""
+
+    id: str
+    repo_tags: list[str] | None = None
+
+
+def read_images(answers: list[ImageAnswer]) -> Mapping[str, str]:
+    """Name with tag to ID; untagged images have no name."""
+    return {tag: answer.id for answer in answers for tag in answer.repo_tags or [] if tag != "<none>:<none>"}
+
+
+class _Actor(Struct):
+    id: str = field(name="ID", default="")
+    attributes: dict[str, str] | None = field(name="Attributes", default=None)
+
+
+class _EventAnswer(Struct, rename="pascal"):
+    type: str = ""
+    action: str = ""
+    actor: _Actor = field(default_factory=_Actor)
+
+
+_event_decoder = msgspec.json.Decoder(_EventAnswer)
+
+
+def read_event(value: bytes) -> EngineEvent:
+    """One value of /events; msgspec.DecodeError (a ValueError) when it is none."""
+    event = _event_decoder.decode(value)
+    return EngineEvent(event.type, event.action, event.actor.id, event.actor.attributes or {})
+
+
+def is_wanted(event: EngineEvent, filters: Mapping[str, Sequence[str]]) -> bool:
+    """Whether an engine would send it to whoever gave these filters: on type, event and label."""
+    labels = event.attributes
+    facts = {
+        "type": {event.type},
+        "event": {event.action, event.action.partition(":")[0]},
+        "label": set(labels) | {f"{name}={value}" for name, value in labels.items()},
+    }
+    return all(
+        (all if name == "label" else any)(value in known for value in filters[name])
+        for name, known in facts.items()
+        if name in filters
+    )
+
+
+class _StreamDetail(Struct):
+    message: str = ""
+
+
+class Progress(Struct):
+    """One value of a progress stream: pull, import, load."""
+
+    status: str = ""
+    error: str = ""
+    detail: _StreamDetail | None = field(name="errorDetail", default=None)
+
+    @property
+    def failure(self) -> str:
+        """Why it failed, empty where it did not: Engines are going to leave `error` out."""
+        return self.error or (self.detail.message if self.detail else "")
+
+
+def unix_s(text: str) -> float:
+    """RFC 3339 with up to nine decimals as Unix time; 0 for what is empty or no time."""
+    try:
+        return max(0.0, datetime.fromisoformat(text).timestamp())
+    except ValueError:
+        return 0.0
+
+
+def log_text(data: bytes) -> str:
+    """A container's log: frames of eight bytes of head and a payload, or plain bytes from a terminal."""
+    if not _is_framed(data):
+        return data.decode(errors="replace")
+    out, at = bytearray(), 0
+    while at + 8 <= len(data):
+        size = int.from_bytes(data[at + 4 : at + 8], "big")
+        out += data[at + 8 : at + 8 + size]
+        at += 8 + size
+    return out.decode(errors="replace")
+
+
+def _is_framed(data: bytes) -> bool:
+    return len(data) >= 8 and data[0] in (0, 1, 2) and data[1:4] == b"\0\0\0"
+
+
+# --- The Engine API's JSON as the values of model/engine.py, containers: listed and inspected. Pure.
+
+HOST_DOWN = "Host Down"
+"""What a classic Swarm manager says of a container whose engine does not answer it (semantics.md 5.4)."""
+
+
+class _Endpoint(Struct):
+    address: str = field(name="IPAddress", default="")
+
+
+_Networks = dict[str, _Endpoint | None] | None
+
+
+class _NetworkSettings(Struct, rename="pascal"):
+    networks: _Networks = None
+
+
+class _PortAnswer(Struct, rename="pascal"):
+    private_port: int
+    type: str
+    public_port: int = 0
+
+
+class ContainerAnswer(Struct, rename="pascal"):
+    """One of GET /containers/json."""
+
+    id: str
+    names: list[str] | None = None
+    image: str = ""
+    image_id: str = field(default="", name="ImageID")
+    state: str = ""
+    status: str = ""
+    created: int = 0
+    labels: dict[str, str] | None = None
+    network_settings: _NetworkSettings | None = None
+    ports: list[_PortAnswer] | None = None
+
+
+_HEALTH = re.compile(r"\((healthy|unhealthy|health: starting)\)$")
+_EXIT = re.compile(r"^Exited \((-?\d+)\)")
+
+
+def read_container(answer: ContainerAnswer) -> Container:
+    """A container with its address on each network, empty while it does not run."""
+    health, code = _HEALTH.search(answer.status), _EXIT.match(answer.status)
+    return Container(
+        id=answer.id,
+        name=own_name(answer.names or []),
+        image=answer.image,
+        state="unknown" if answer.status == HOST_DOWN else answer.state,
+        labels=answer.labels or {},
+        created_s=float(answer.created),
+        status=answer.status,
+        networks=_addresses(answer.network_settings.networks if answer.network_settings else None),
+        health=health[1].removeprefix("health: ") if health else "",
+        exit_code=int(code[1]) if code else None,
+        ports=_published((port.public_port, port.private_port, port.type) for port in answer.ports or []),
+        node=node_of(answer.names or []),
+        image_id=answer.image_id,
+    )
+
+
+class _HealthAnswer(Struct, rename="pascal"):
+    status: str = ""
+
+
+class _StateAnswer(Struct, rename="pascal"):
+    status: str = ""
+    exit_code: int = 0
+    health: _HealthAnswer | None = None
+
+
+class _ConfigAnswer(Struct, rename="pascal"):
+    image: str = ""
+    labels: dict[str, str] | None = None
+
+
+class _Binding(Struct, rename="pascal"):
+    host_port: str = ""
+
+
+class _InspectedNetwork(Struct, rename="pascal"):
+    networks: _Networks = None
+    ports: dict[str, list[_Binding] | None] | None = None
+
+
+class _NodeAnswer(Struct, rename="pascal"):
+    name: str = ""
+
+
+class InspectAnswer(Struct, rename="pascal"):
+    """GET /containers/ID/json."""
+
+    id: str
+    name: str = ""
+    image: str = ""
+    node: _NodeAnswer = field(default_factory=_NodeAnswer)
+    created: str = ""
+    state: _StateAnswer = field(default_factory=_StateAnswer)
+    config: _ConfigAnswer = field(default_factory=_ConfigAnswer)
+    network_settings: _InspectedNetwork = field(default_factory=_InspectedNetwork)
+
+
+def read_inspected(answer: InspectAnswer) -> Container:
+    """The same as of a listing, without `status`. Of one that does not run, the last health check says nothing."""
+    state, running = answer.state, answer.state.status == "running"
+    health = state.health.status if state.health and running else ""
+    return Container(
+        id=answer.id,
+        name=own_name([answer.name]),
+        image=answer.config.image,
+        state=state.status,
+        labels=answer.config.labels or {},
+        created_s=unix_s(answer.created),
+        networks=_addresses(answer.network_settings.networks),
+        health="" if health == "none" else health,
+        exit_code=state.exit_code if state.status in ("exited", "dead") else None,
+        ports=_published(_bound(answer.network_settings.ports or {})),
+        node=answer.node.name,
+        image_id=answer.image,
+    )
+
+
+def _bound(ports: Mapping[str, list[_Binding] | None]) -> Iterable[tuple[int, int, str]]:
+    """From `80/tcp` to where it is bound on the host."""
+    for target, bindings in ports.items():
+        port, _, protocol = target.partition("/")
+        for binding in bindings or []:
+            yield int(binding.host_port or 0), int(port), protocol
+
+
+def _published(ports: Iterable[tuple[int, int, str]]) -> tuple[tuple[int, int, str], ...]:
+    """Each once, though it is bound for IPv4 and for IPv6; those that are only exposed are left out."""
+    return tuple(sorted({port for port in ports if port[0]}))
+
+
+def _addresses(networks: _Networks) -> dict[str, str]:
+    return {name: endpoint.address if endpoint else "" for name, endpoint in (networks or {}).items()}
+
+
+def own_name(names: list[str]) -> str:
+    """The container's name among its links' (`/other/alias`), without slashes.
+
+    A classic Swarm manager writes the engine before it: `/node/name` (semantics.md 5.4).
+    """
+    return min(names, key=lambda name: (name.count("/"), name), default="").rpartition("/")[2]
+
+
+def node_of(names: list[str]) -> str:
+    """The engine that a classic Swarm manager writes before a container's own name; empty where there is none."""
+    own = min(names, key=lambda name: (name.count("/"), name), default="").strip("/")
+    return own.rpartition("/")[0]

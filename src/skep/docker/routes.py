@@ -1,0 +1,350 @@
+"""From URL or docker context to a connection."""
+
+import errno
+import hashlib
+import ipaddress
+import json
+import os
+import socket
+import ssl
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import aiohttp
+from aiohttp import AddrInfoType
+from aiohttp.client_exceptions import UnixClientConnectorError
+
+from skep.docker.errors import UnreachableError
+from skep.docker.tls import RenewingContext, hung_up_fault, tls_fault
+from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, PipedConnector, SshConnector, parts_of
+from skep.docker.tunnels import SCHEME as EXEC
+from skep.model.engine import TlsFiles
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
+from skep.ports import Engine
+from skep.specs.endpoints import endpoint_fault, ssh_target, without_password
+
+# --- Contexts of docker's own client: where they lead, and with which certificates.
+
+DEFAULT_SOCKET = Path("/var/run/docker.sock")
+
+
+@dataclass(frozen=True, slots=True)
+class DockerContext:
+    """`host` is an endpoint; `tls` is None where it is spoken to without."""
+
+    host: str
+    tls: TlsFiles | None = None
+
+
+def docker_folder(environ: Mapping[str, str], home: Path) -> Path:
+    """Where docker's client keeps its settings."""
+    return Path(environ["DOCKER_CONFIG"]) if environ.get("DOCKER_CONFIG") else home / ".docker"
+
+
+def may_be_there(path: Path) -> bool:
+    """Also for one in a folder that can't be searched: who reads it says so."""
+    try:
+        return path.exists()
+    except PermissionError:
+        return True
+
+
+def read_context(folder: Path, name: str) -> DockerContext:
+    """The context of that name below docker's folder. UnreachableError says what is missing, and where."""
+    if name == "default":
+        return DockerContext(f"unix://{DEFAULT_SOCKET}")
+    digest = hashlib.sha256(name.encode()).hexdigest()
+    meta = folder / "contexts" / "meta" / digest / "meta.json"
+    endpoint = _endpoint(meta, name)
+    files = folder / "contexts" / "tls" / digest / "docker"
+    ca, cert, key = (
+        str(files / part) if may_be_there(files / part) else "" for part in ("ca.pem", "cert.pem", "key.pem")
+    )
+    skip = endpoint.get("SkipTLSVerify") is True
+    return DockerContext(
+        str(endpoint["Host"]), TlsFiles(ca, cert, key, not skip) if ca or cert or key or skip else None
+    )
+
+
+def _endpoint(meta: Path, name: str) -> Mapping[str, Any]:
+    try:
+        endpoint = json.loads(meta.read_bytes())["Endpoints"]["docker"]
+    except FileNotFoundError as error:
+        raise UnreachableError(f"docker knows no context {name!r} ({meta}): see docker context ls") from error
+    except (OSError, ValueError, KeyError, TypeError) as error:
+        raise UnreachableError(f"the docker context {name!r} has no readable endpoint in {meta}: {error!r}") from error
+    if not isinstance(endpoint, dict) or not endpoint.get("Host"):
+        raise UnreachableError(f"the docker context {name!r} has no readable endpoint in {meta}: it names no host")
+    return endpoint
+
+
+# --- From an endpoint to a pool of connections: unix sockets, TCP with and without TLS, ssh, docker's contexts.
+
+PLAIN_PORT, TLS_PORT = 2375, 2376
+"""What docker's own client takes where an endpoint names none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Access:
+    """What it takes to reach engines beyond their URLs.
+
+    tls: files by endpoint. docker_config: the folder of docker's own client with its contexts and its credentials for
+    registries; None uses neither. ssh: how OpenSSH's client is called.
+    """
+
+    tls: Mapping[str, TlsFiles] = field(default_factory=dict)
+    docker_config: Path | None = None
+    ssh: tuple[str, ...] = ("ssh",)
+
+
+@dataclass(frozen=True, slots=True)
+class Route:
+    """An open way to an engine: `url` is where requests go, in the pool of `connector`. `tls` is None in the clear."""
+
+    url: str
+    connector: aiohttp.BaseConnector
+    tls: TlsFiles | None = None
+
+    async def close(self) -> None:
+        await self.connector.close()
+        if isinstance(self.connector, PipedConnector):
+            await self.connector.end_carriers()
+
+    def fault(self, error: BaseException, *, fresh: bool) -> str:
+        """Why a connection failed, where its own words don't say it; empty where they do.
+
+        `fresh`: nothing has been heard yet.
+        """
+        causes = tuple(_causes(error))
+        said = [str(cause) for cause in causes if isinstance(cause, UnreachableError)]
+        said += [_no_connection(cause) for cause in causes if type(cause) in _NO_CONNECTION]
+        if said or self.tls is None:
+            return said[0] if said else ""
+        # aiohttp's own errors of TLS are only wrapped around ssl's.
+        faults = [one for one in causes if isinstance(one, ssl.SSLError) and not isinstance(one, aiohttp.ClientError)]
+        if not faults and not (fresh and any(isinstance(cause, _HUNG_UP) for cause in causes)):
+            return ""
+        return tls_fault(faults[0], self.tls) if faults else hung_up_fault(self.tls)
+
+
+_NO_CONNECTION = (aiohttp.ClientConnectorError, aiohttp.ClientConnectorDNSError, UnixClientConnectorError)
+_REASONS = {
+    errno.ECONNREFUSED: "nobody listens there",
+    errno.ENOENT: "there is no such socket",
+    errno.EACCES: "this user may not open it: is it in the group docker?",
+}
+
+
+def _no_connection(error: BaseException) -> str:
+    assert isinstance(error, aiohttp.ClientConnectorError)
+    if isinstance(error, aiohttp.ClientConnectorDNSError):
+        return f"the name {error.host} is not known ({error.os_error.strerror})"
+    number = error.os_error.errno
+    if number is None:  # several addresses, each with its own reason
+        return f"no connection: {error.os_error}"
+    return _REASONS.get(number) or f"no connection: {os.strerror(number)}"
+
+
+_HUNG_UP = (aiohttp.ServerDisconnectedError, ConnectionResetError, BrokenPipeError)
+
+
+def _causes(error: BaseException) -> Iterator[BaseException]:
+    """The error and all that led to it."""
+    seen: set[int] = set()
+    cause: BaseException | None = error
+    while cause is not None and id(cause) not in seen:
+        seen.add(id(cause))
+        yield cause
+        cause = cause.__cause__ or cause.__context__
+
+
+def check_endpoint(endpoint: str) -> None:
+    """InvalidError where an endpoint is not spoken; whether anybody is there is another question."""
+    if endpoint.startswith(EXEC):
+        check_endpoint(parts_of(endpoint)[1])
+        return
+    if fault := endpoint_fault(endpoint):
+        raise InvalidError([Fault(f"engine {without_password(endpoint)!r}: {fault}")])
+
+
+def open_route(endpoint: str, access: Access) -> Route:
+    """The way to an endpoint that check_endpoint let through; UnreachableError where there is none.
+
+    Pools belong to the event loop that runs.
+    """
+    if endpoint.startswith(EXEC):
+        container, outer = parts_of(endpoint)
+        return Route("http://docker", ExecConnector(container, lambda: open_route(outer, access)))
+    scheme, _, rest = endpoint.partition("://")
+    if scheme == "context":
+        return _by_context(rest, access)
+    if scheme == "unix":
+        return Route("http://localhost", aiohttp.UnixConnector(rest, limit=0))
+    if scheme == "ssh":
+        return Route("http://docker", SshConnector(ssh_target(endpoint), access.ssh))
+    return _by_address(endpoint, access.tls.get(endpoint))
+
+
+def _by_context(name: str, access: Access) -> Route:
+    if access.docker_config is None:
+        raise UnreachableError(f"docker's contexts are not used here: there is no folder to find {name!r} in")
+    context = read_context(access.docker_config, name)
+    if context.host.startswith("context://"):
+        raise UnreachableError(f"the docker context {name!r} leads to another one, {context.host}")
+    try:
+        check_endpoint(context.host)
+    except InvalidError as error:
+        raise UnreachableError(f"the docker context {name!r} can't be used: {error}") from error
+    return open_route(context.host, Access({context.host: context.tls} if context.tls else {}, None, access.ssh))
+
+
+def alive_socket(address: AddrInfoType) -> socket.socket:
+    """A socket that notices within half a minute when the other side has gone without a word: a stream of events is
+    idle for hours, and would wait for ever."""
+    family, type_, protocol, *_ = address
+    made = socket.socket(family, type_, protocol)
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, ALIVE_INTERVAL_S)
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, ALIVE_INTERVAL_S)
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 2)
+    return made
+
+
+def _by_address(endpoint: str, files: TlsFiles | None) -> Route:
+    parts = urlsplit(endpoint)
+    host = f"[{parts.hostname}]" if ":" in (parts.hostname or "") else parts.hostname
+    if parts.scheme == "http" or (parts.scheme == "tcp" and files is None):
+        return Route(
+            f"http://{host}:{parts.port or PLAIN_PORT}", aiohttp.TCPConnector(limit=0, socket_factory=alive_socket)
+        )
+    files = files or TlsFiles()
+    return Route(
+        f"https://{host}:{parts.port or TLS_PORT}",
+        aiohttp.TCPConnector(limit=0, ssl=RenewingContext(files), socket_factory=alive_socket),
+        files,
+    )
+
+
+# --- Which Docker Engine is this host's own, and whether machines may be made on it.
+
+CONNECT_TIMEOUT_S = 1.0
+"""A socket of the same host takes a connection at once, or nobody listens."""
+
+
+def own_sockets(state_dir: Path) -> tuple[Path, Path]:
+    """Sockets of the engine that scripts/up starts: beside the state directory, or inside it as in release 0.1.0."""
+    return Path(f"{state_dir}-engine") / "docker.sock", state_dir / "engine" / "docker.sock"
+
+
+def find_engine(
+    explicit: str, environ: Mapping[str, str], home: Path, state_dir: Path, default_socket: Path = DEFAULT_SOCKET
+) -> str:
+    """The endpoint of this host's engine, in the order of docker's own client, then skep's own engine.
+
+    NotFoundError says what was tried and what to do.
+    """
+    chosen = explicit or environ.get("DOCKER_HOST", "") or _context_endpoint(environ, home)
+    if chosen:
+        return chosen
+    sockets = [default_socket, *own_sockets(state_dir)]
+    for path in sockets:
+        if _listens(path):
+            return f"unix://{path}"
+    raise NotFoundError(
+        "found no Docker Engine: no endpoint was given, DOCKER_HOST is not set, no docker context is chosen, "
+        f"and nothing listens on {' or '.join(map(str, sockets))}. Install or start one "
+        "(scripts/up does both), or set DOCKER_HOST"
+    )
+
+
+def _listens(path: Path) -> bool:
+    """A socket that a dead engine left behind does not count; one that we may not open does, and fails later."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.settimeout(CONNECT_TIMEOUT_S)
+        try:
+            probe.connect(str(path))
+        except PermissionError:
+            return True
+        except OSError:
+            return False
+        return True
+
+
+def _context_endpoint(environ: Mapping[str, str], home: Path) -> str:
+    """The chosen docker context's endpoint; empty for the default context. NotFoundError for one that is broken.
+
+    A context with TLS files stays one, so that its files are found with it.
+    """
+    folder = docker_folder(environ, home)
+    name = environ.get("DOCKER_CONTEXT", "") or _current_context(folder / "config.json")
+    if name in ("", "default"):
+        return ""
+    try:
+        context = read_context(folder, name)
+    except UnreachableError as error:
+        raise NotFoundError(
+            f"the docker context {name!r} is chosen: {error}. Choose another (docker context use default) "
+            "or set DOCKER_HOST"
+        ) from error
+    return f"context://{name}" if context.tls else context.host
+
+
+def host_tls(environ: Mapping[str, str], home: Path) -> TlsFiles | None:
+    """The TLS files that the environment gives for DOCKER_HOST, by the rules of docker's client; None for none.
+
+    DOCKER_TLS_VERIFY or DOCKER_TLS with anything in it asks for TLS; the second alone does not look at the engine's
+    certificate. The files lie in DOCKER_CERT_PATH, else in docker's own folder, and may be missing there.
+    """
+    verify = bool(environ.get("DOCKER_TLS_VERIFY"))
+    if not verify and not environ.get("DOCKER_TLS"):
+        return None
+    given = environ.get("DOCKER_CERT_PATH", "")
+    folder = Path(given) if given else docker_folder(environ, home)
+    names = ("ca.pem", "cert.pem", "key.pem")
+    ca, cert, key = (str(folder / name) if given or may_be_there(folder / name) else "" for name in names)
+    return TlsFiles(ca if verify else "", cert, key, verify)
+
+
+def _current_context(config: Path) -> str:
+    try:
+        return str(json.loads(config.read_bytes()).get("currentContext") or "")
+    except FileNotFoundError:
+        return ""
+    except (OSError, ValueError, AttributeError) as error:
+        raise NotFoundError(
+            f"could not read docker's settings in {config}: {error}; mend them or set DOCKER_HOST"
+        ) from error
+
+
+async def check_for_machines(engine: Engine) -> None:
+    """RefusedError where machines can't be made: they are driven through sockets in folders of this host."""
+    if not is_local(engine.endpoint):
+        raise RefusedError(
+            f"machines can't be made on the remote engine {engine.endpoint}: run skep on that host, "
+            "or unset DOCKER_HOST to use this one's"
+        )
+    info = await engine.info()
+    if "Docker Desktop" in info.operating_system:
+        raise RefusedError(
+            f"machines can't be made on Docker Desktop ({engine.endpoint}): its engine runs in a VM that does not "
+            "share this host's sockets; use a Docker Engine on Linux"
+        )
+
+
+def is_local(endpoint: str) -> bool:
+    """Whether an endpoint is on this host: a unix socket, or a loopback address that is no tunnel's."""
+    if endpoint.startswith("unix://"):
+        return True
+    if not endpoint.startswith(("tcp://", "http://", "https://")):
+        return False
+    host = urlsplit(endpoint).hostname or ""
+    if host == "localhost":
+        return True
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return False

@@ -1,0 +1,1 @@
+"""InfraKit's protocol, programs and command line."""

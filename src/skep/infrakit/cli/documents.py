@@ -1,0 +1,229 @@
+"""Input files."""
+
+from __future__ import annotations
+
+# pathlib would take longer to load than all the rest.
+# ruff: noqa: PTH122, PTH123
+import os
+import sys
+
+from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, read, string, strings
+from skep.infrakit.cli.log import Failure
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any, TypeAlias
+
+    Node: TypeAlias = Any
+    """A node of ruamel's: its `id` says of what kind, its `value` holds what is below."""
+
+
+# --- What people wrote: a file, or `-` for standard input; JSON as it is, YAML as JSON.
+
+YAML = (".yaml", ".yml")
+
+
+def read_document(name: str) -> str:
+    """Its JSON. What looks like YAML is read as such: by its name, or because nothing else could begin like that.
+
+    Failure: in Go's words where InfraKit would have used them.
+    """
+    text = _read(name).removeprefix("\ufeff")
+    try:
+        read(text)
+        return text
+    except Failure:
+        suffix = os.path.splitext(name)[1].lower()
+        if suffix not in YAML and (suffix == ".json" or text.strip(WHITE)[:1] in {"", "{", "["}):
+            raise
+
+        found = json_of_yaml(text)
+        if suffix not in YAML and found[0] not in "{[":
+            raise
+        return found
+
+
+def _read(name: str) -> str:
+    try:
+        if name == "-":
+            if sys.stdin is None:
+                raise Failure("read /dev/stdin: bad file descriptor")
+            return sys.stdin.buffer.read().decode(errors="replace")
+        with open(name, "rb") as file:
+            return file.read().decode(errors="replace")
+    except ValueError as error:
+        raise Failure(f"open {name}: invalid argument") from error
+    except IsADirectoryError as error:
+        raise Failure(f"read {name}: is a directory") from error
+    except OSError as error:
+        raise Failure(f"open {name}: {(error.strerror or str(error)).lower()}") from error
+
+
+def group_spec(text: str) -> tuple[str, str]:
+    """The ID of a group's spec, and the spec as it goes over the wire (infrakit-compat.md 2.4)."""
+    written = _fields(text, "group.Spec")
+    group = _text(written.get("id", NULL), "group.ID", "Spec.ID")
+    properties = compact(written.get("properties", NULL))
+    return group, f'{{"ID":{string(group)},"Properties":{properties}}}'
+
+
+def instance_spec(text: str) -> str:
+    """An instance's spec as it goes over the wire: no field is left out (infrakit-compat.md 2.4)."""
+    written = {name: value for name, value in _fields(text, "instance.Spec").items() if value != NULL}
+    parts = (
+        ("Properties", compact(written.get("properties", NULL))),
+        ("Tags", _tags(written["tags"]) if "tags" in written else NULL),
+        ("Init", string(_text(written.get("init", NULL), "string", "Spec.Init"))),
+        ("LogicalID", _logical(written["logicalid"]) if "logicalid" in written else NULL),
+        ("Attachments", _attachments(written["attachments"]) if "attachments" in written else NULL),
+    )
+    return f"{{{','.join(f'{string(name)}:{value}' for name, value in parts)}}}"
+
+
+def _logical(raw: str) -> str:
+    return string(_text(raw, "instance.LogicalID", "Spec.LogicalID"))
+
+
+def _tags(raw: str) -> str:
+    given = read(raw)
+    if not isinstance(given, dict):
+        raise _mismatch(given, "map[string]string", "Spec.Tags")
+    return strings({name: _text_of(value, "string", "Spec.Tags") for name, value in given.items()})
+
+
+def _attachments(raw: str) -> str:
+    given = read(raw)
+    if not isinstance(given, list):
+        raise _mismatch(given, "[]instance.Attachment", "Spec.Attachments")
+    return f"[{','.join(map(_attachment, given))}]"
+
+
+def _attachment(given: Any) -> str:
+    if not isinstance(given, dict):
+        raise _mismatch(given, "instance.Attachment", "Spec.Attachments")
+    folded = {name.lower(): value for name, value in given.items()}
+    texts = {name: _text_of(folded.get(name.lower()), "string", f"Attachment.{name}") for name in ("ID", "Type")}
+    return strings(texts)
+
+
+def _fields(text: str, kind: str) -> dict[str, str]:
+    value = read(text)
+    if value is None:
+        return {}
+    if not isinstance(value, dict):
+        raise Failure(f"json: cannot unmarshal {_kind(value)} into Go value of type {kind}")
+    return members(text)
+
+
+def _text(raw: str, kind: str, field: str) -> str:
+    return _text_of(read(raw), kind, field)
+
+
+def _text_of(value: Any, kind: str, field: str) -> str:
+    """Absent and null are empty, as in Go."""
+    if value is not None and (not isinstance(value, str) or isinstance(value, Number)):
+        raise _mismatch(value, kind, field)
+    return value or ""
+
+
+def _mismatch(value: Any, kind: str, field: str) -> Failure:
+    return Failure(f"json: cannot unmarshal {_kind(value)} into Go struct field {field} of type {kind}")
+
+
+def _kind(value: Any) -> str:
+    if isinstance(value, Number):
+        return "number"
+    if isinstance(value, bool):
+        return "bool"
+    return "object" if isinstance(value, dict) else "array" if isinstance(value, list) else "string"
+
+
+# --- YAML as JSON, for files that people would rather write so.
+
+VALUES_MAX = 20_000
+"""Values in one file, aliases written out: the largest groups fit, "billion laughs" do not."""
+
+PLAIN = "tag:yaml.org,2002:"
+TEXTS = frozenset({"str", "timestamp"})
+"""JSON has no moments: what looks like one is the text that it was written as."""
+NAMES = TEXTS | {"int", "float", "bool", "null"}
+"""What a name in a mapping may look like: it is a text there all the same."""
+INFINITE = frozenset({"inf", "-inf", "nan"})
+
+
+def json_of_yaml(text: str) -> str:
+    """Its JSON; numbers that JSON can spell keep their spelling. Failure: it is no YAML, or says what JSON can't."""
+    from ruamel.yaml import YAML  # noqa: PLC0415 - takes ten times as long to load as a command
+    from ruamel.yaml.error import MarkedYAMLError, YAMLError  # noqa: PLC0415
+
+    try:
+        return _Writer().write(YAML(typ="safe", pure=True).compose(text))
+    except MarkedYAMLError as error:
+        mark = error.problem_mark or error.context_mark
+        raise Failure(f"yaml: {f'line {mark.line + 1}: ' if mark else ''}{error.problem or error.context}") from error
+    except YAMLError as error:
+        raise Failure(f"yaml: {error}") from error
+    except RecursionError as error:
+        raise Failure("yaml: exceeded max depth") from error
+
+
+class _Writer:
+    """Counts what it writes."""
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def write(self, node: Node | None) -> str:
+        self._count += 1
+        if self._count > VALUES_MAX:
+            raise Failure(f"yaml: more than {VALUES_MAX} values, aliases written out")
+        if node is None:
+            return "null"
+        if node.id == "mapping":
+            return f"{{{','.join(f'{_name(name)}:{self.write(value)}' for name, value in node.value)}}}"
+        return f"[{','.join(map(self.write, node.value))}]" if node.id == "sequence" else _scalar(node)
+
+
+def _name(node: Node) -> str:
+    if node.id != "scalar" or _tag(node) not in NAMES:
+        raise _fault(node, "a name has to be a text")
+    return string(node.value)
+
+
+def _scalar(node: Node) -> str:
+    tag, value = _tag(node), str(node.value)
+    if tag in TEXTS:
+        return string(value)
+    if tag in {"null", "bool"}:
+        return "null" if tag == "null" else value.lower()
+    if tag not in {"int", "float"}:
+        raise _fault(node, f"{node.tag} has no JSON")
+    return value if _is_number(value) else _number(node, tag, value)
+
+
+def _is_number(text: str) -> bool:
+    """Whether JSON spells it so, too."""
+    try:
+        return isinstance(read(text), Number) and text == text.strip()
+    except Failure:
+        return False
+
+
+def _number(node: Node, tag: str, value: str) -> str:
+    try:
+        if tag == "int":
+            return str(int(value, 10 if value.lstrip("+-").isdigit() else 0))
+        found = repr(float(value.replace("_", "")))
+    except ValueError:
+        found = "nan"
+    if found in INFINITE:
+        raise _fault(node, f"{value} is no number of JSON")
+    return found
+
+
+def _tag(node: Node) -> str:
+    return str(node.tag).removeprefix(PLAIN)
+
+
+def _fault(node: Node, what: str) -> Failure:
+    return Failure(f"yaml: line {node.start_mark.line + 1}: {what}")

@@ -1,0 +1,323 @@
+"""JSON that keeps the user's spelling."""
+
+from __future__ import annotations
+
+from skep.infrakit.cli.log import Failure
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from typing import Any
+
+    Scan = Callable[[str, int], tuple[Any, int]]
+
+
+# --- JSON that keeps what people wrote: numbers, the order of names and the spelling of texts pass through untouched.
+#
+# The scanner is the one in C that `json` is made of; `json` itself would take longer to load than all of a command.
+
+WHITE = " \t\r\n"
+NULL = "null"
+ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
+HTML = {one: f"\\u{ord(one):04x}" for one in "<>&\u2028\u2029"}
+"""What Go escapes besides, so that JSON may stand in a page."""
+
+
+class Number(str):
+    """A number as it was written."""
+
+    __slots__ = ()
+
+
+def _refuse(name: str) -> object:
+    raise ValueError(f"{name} is no JSON")
+
+
+class _Rules:
+    """How to read: as `json.loads`, but strictly, and with numbers left alone."""
+
+    strict = True
+    object_hook = object_pairs_hook = None
+    parse_float = parse_int = Number
+    parse_constant = _refuse
+
+
+def _scanner() -> Scan:
+    try:
+        from _json import make_scanner  # noqa: PLC0415
+
+        return make_scanner(_Rules)  # type: ignore[arg-type]
+    except (ImportError, AttributeError, TypeError):  # a Python without those parts, or with others
+        from json import JSONDecoder  # noqa: PLC0415
+
+        return JSONDecoder(parse_float=Number, parse_int=Number, parse_constant=_refuse).raw_decode
+
+
+_scan = _scanner()
+
+
+def read(text: str) -> Any:
+    """Its value, with each number as a Number. Failure: it is no JSON, in Go's words."""
+    try:
+        value, end = _scan(text, _white(text, 0))
+        if _white(text, end) == len(text):
+            return value
+    except (StopIteration, ValueError, RecursionError, SystemError):
+        pass  # SystemError: the scanner wants to raise what `json` defines, which is not loaded
+
+    raise Failure(syntax_error(text) or "exceeded max depth")
+
+
+def members(text: str) -> dict[str, str]:
+    """Of an object that `read` has read: each name in lower case, as Go matches them, and its value as written.
+
+    The last of several wins.
+    """
+    found = {}
+    at = _white(text, 0) + 1
+    while text[at := _white(text, at)] != "}":
+        name, at = _scan(text, at)
+        at = _white(text, _white(text, at) + 1)
+        _, end = _scan(text, at)
+        found[name.lower()] = text[at:end]
+        at = _white(text, end)
+        at += text[at] == ","
+    return found
+
+
+def elements(text: str) -> list[str]:
+    """Of an array that `read` has read: its values as written."""
+    found = []
+    at = _white(text, 0) + 1
+    while text[at := _white(text, at)] != "]":
+        _, end = _scan(text, at)
+        found.append(text[at:end])
+        at = _white(text, end)
+        at += text[at] == ","
+    return found
+
+
+def _white(text: str, at: int) -> int:
+    while text[at : at + 1] in WHITE and at < len(text):
+        at += 1
+    return at
+
+
+def string(text: str) -> str:
+    """It in quotes, as Go writes it."""
+    return f'"{"".join(map(_character, text))}"'
+
+
+def _character(one: str) -> str:
+    if one in ESCAPES or one in HTML:
+        return ESCAPES.get(one) or HTML[one]
+    if "\ud800" <= one <= "\udfff":
+        return "\ufffd"
+    return one if one >= " " else f"\\u{ord(one):04x}"
+
+
+def strings(given: dict[str, str]) -> str:
+    """An object of texts, in the order of their names."""
+    return f"{{{','.join(f'{string(name)}:{string(given[name])}' for name in sorted(given))}}}"
+
+
+def compact(text: str) -> str:
+    """It without white space, as Go passes on what it does not look into."""
+    return "".join(_tokens(text))
+
+
+def indented(text: str, prefix: str, step: str) -> str:
+    """As Go's MarshalIndent: `prefix` begins each line but the first."""
+    written: list[str] = []
+    depth = 0
+    last = ""
+    for token in _tokens(text):
+        opened, closes = last in {"{", "["}, token in {"}", "]"}
+        depth += opened - closes
+        if last == "," or opened != closes:
+            written.append(f"\n{prefix}{step * depth}")
+        written.append(": " if token == ":" else token)
+        last = token
+    return "".join(written)
+
+
+def _tokens(text: str) -> Iterator[str]:
+    at = 0
+    while at < len(text):
+        one = text[at]
+        if one in WHITE:
+            at += 1
+            continue
+        end = at + 1 if one in "{}[],:" else _string_end(text, at) if one == '"' else _scalar_end(text, at)
+        yield _without_html(text[at:end]) if one == '"' else text[at:end]
+        at = end
+
+
+def _scalar_end(text: str, at: int) -> int:
+    while at < len(text) and text[at] not in ",]}: \t\r\n":
+        at += 1
+    return at
+
+
+def _string_end(text: str, at: int) -> int:
+    while True:
+        at = text.index('"', at + 1)
+        before = at
+        while text[before - 1] == "\\":
+            before -= 1
+        if (at - before) % 2 == 0:
+            return at + 1
+
+
+def _without_html(token: str) -> str:
+    for one, escape in HTML.items():
+        if one in token:
+            token = token.replace(one, escape)
+    return token
+
+
+# --- What Go's encoding/json says about text that is no JSON: InfraKit passed it on (infrakit-compat.md 1.2).
+
+WHITE_BYTES = b" \t\r\n"
+DIGITS = b"0123456789"
+HEXADECIMAL = b"0123456789abcdefABCDEF"
+LITERALS = {ord("t"): b"true", ord("f"): b"false", ord("n"): b"null"}
+VALUE, KEY = "looking for beginning of value", "looking for beginning of object key string"
+
+
+class _WrongError(Exception):
+    """Found; its text is Go's."""
+
+
+def syntax_error(text: str) -> str:
+    """The first thing that is wrong, or nothing: then it is JSON."""
+    scan = _Scan(text.encode(errors="replace"))
+    try:
+        scan.value()
+        scan.white()
+        if scan.position < len(scan.raw):
+            scan.fail("after top-level value")
+    except _WrongError as error:
+        return str(error)
+    except RecursionError:
+        return "exceeded max depth"
+    return ""
+
+
+class _Scan:
+    """Go reads bytes, and names the one that it did not expect."""
+
+    def __init__(self, raw: bytes) -> None:
+        self.raw, self.position = raw, 0
+
+    def fail(self, where: str) -> None:
+        raise _WrongError(f"invalid character {_shown(self.look())} {where}")
+
+    def look(self) -> int:
+        if self.position >= len(self.raw):
+            raise _WrongError("unexpected end of JSON input")
+        return self.raw[self.position]
+
+    def white(self) -> None:
+        while self.position < len(self.raw) and self.raw[self.position] in WHITE_BYTES:
+            self.position += 1
+
+    def next(self) -> int:
+        """The first byte behind white space."""
+        self.white()
+        return self.look()
+
+    def step(self, allowed: bytes, where: str) -> int:
+        found = self.look()
+        if found not in allowed:
+            self.fail(where)
+        self.position += 1
+        return found
+
+    def value(self) -> None:
+        first = self.next()
+        if first == ord("{"):
+            self._many(ord("}"), self._pair, "after object key:value pair")
+        elif first == ord("["):
+            self._many(ord("]"), self.value, "after array element")
+        elif first == ord('"'):
+            self._string()
+        elif first in LITERALS:
+            self._literal(LITERALS[first])
+        elif first in b"-0123456789":
+            self._number()
+        else:
+            self.fail(VALUE)
+
+    def _many(self, end: int, one: Callable[[], None], where: str) -> None:
+        self.position += 1
+        if self.next() == end:
+            self.position += 1
+            return
+        while True:
+            one()
+            self.next()
+            if self.step(bytes((ord(","), end)), where) == end:
+                return
+
+    def _pair(self) -> None:
+        if self.next() != ord('"'):
+            self.fail(KEY)
+        self._string()
+        self.next()
+        self.step(b":", "after object key")
+        self.value()
+
+    def _string(self) -> None:
+        self.position += 1
+        while True:
+            found = self.look()
+            if found < 0x20:
+                self.fail("in string literal")
+            self.position += 1
+            if found == ord('"'):
+                return
+            if found == ord("\\"):
+                self._escape()
+
+    def _escape(self) -> None:
+        if self.step(b'bfnrt\\/"u', "in string escape code") == ord("u"):
+            for _ in range(4):
+                self.step(HEXADECIMAL, "in \\u hexadecimal character escape")
+
+    def _literal(self, word: bytes) -> None:
+        self.position += 1
+        for one in word[1:]:
+            self.step(bytes((one,)), f"in literal {word.decode()} (expecting {_shown(one)})")
+
+    def _number(self) -> None:
+        if self.look() == ord("-"):
+            self.position += 1
+        if self.step(DIGITS, "in numeric literal") != ord("0"):
+            self._digits()
+        if self._follows(b"."):
+            self.step(DIGITS, "after decimal point in numeric literal")
+            self._digits()
+        if self._follows(b"eE"):
+            self._follows(b"+-")
+            self.step(DIGITS, "in exponent of numeric literal")
+            self._digits()
+
+    def _digits(self) -> None:
+        while self._follows(DIGITS):
+            pass
+
+    def _follows(self, allowed: bytes) -> bool:
+        """Take one of them, if it is there."""
+        found = self.position < len(self.raw) and self.raw[self.position] in allowed
+        self.position += found
+        return found
+
+
+def _shown(byte: int) -> str:
+    """A byte as Go shows it: of a longer character, what its first byte alone would be."""
+    if byte in b"'\"":
+        return "'\\''" if byte == ord("'") else "'\"'"
+    from skep.infrakit.cli.log import quoted  # noqa: PLC0415 - for faults alone
+
+    return f"'{quoted('/' + chr(byte))[2:-1]}'"

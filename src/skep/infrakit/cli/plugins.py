@@ -1,0 +1,253 @@
+"""Group, instance, flavor, plugin commands and tables."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+import skep
+from skep.infrakit.cli.client import every, field, text
+from skep.infrakit.cli.documents import group_spec, instance_spec, read_document
+from skep.infrakit.cli.json_text import NULL, compact, elements, indented, members, read, string, strings
+from skep.infrakit.cli.log import Failure
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import Any
+
+    from skep.infrakit.cli.main import Call
+
+
+# --- What InfraKit's lists look like; scripts cut them by their tabs (infrakit-compat.md 1.2).
+
+NO_LOGICAL_ID = "  -   "
+
+
+def say(*lines: str) -> None:
+    """Print them; a terminal gets no control characters but the tabs that are ours."""
+    if sys.stdout.isatty():
+        lines = tuple("".join(one if one.isprintable() or one in "\t\n" else " " for one in line) for line in lines)
+    _printing(lambda: sys.stdout.writelines(f"{line}\n" for line in lines))
+
+
+def flush() -> None:
+    """Have it written now what was printed. Failure: standard output is full, or closed, as in `say`."""
+    _printing(sys.stdout.flush)
+
+
+def _printing(act: Callable[[], None]) -> None:
+    try:
+        act()
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        drop_output()
+        raise Failure(f"write /dev/stdout: {(error.strerror or str(error)).lower()}") from error
+
+
+def drop_output() -> None:
+    """What is still to be written goes nowhere: the interpreter's last flush shall not complain either."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+
+
+def instances(descriptions: str, quiet: bool) -> list[str]:
+    """The table of what an array of descriptions holds."""
+    rows = [_row(one) for one in read(descriptions) or ()]
+    return rows if quiet else [_columns("ID", "LOGICAL", "TAGS"), *rows]
+
+
+def _row(description: Any) -> str:
+    logical, tags = field(description, "LogicalID"), field(description, "Tags")
+    given = tags if isinstance(tags, dict) else {}
+    return _columns(
+        text(field(description, "ID")),
+        NO_LOGICAL_ID if logical is None else text(logical),
+        ",".join(sorted(f"{name}={text(value)}" for name, value in given.items())),
+    )
+
+
+def _columns(id: str, logical: str, tags: str) -> str:
+    return f"{id:<30}\t{logical:<30}\t{tags}"
+
+
+def list_of(raw: str) -> list[str]:
+    """The elements of an array as written; none of null."""
+    return elements(raw) if read(raw) else []
+
+
+# --- `infrakit group …`.
+
+
+def group_commit(call: Call) -> None:
+    """Commit a group, or say what that would involve."""
+    plugin = call.plugin("Group")
+    pretend = call.flags["pretend"]
+    group, spec = group_spec(read_document(call.arguments[0]))
+    result = plugin.call("CommitGroup", ("Spec", spec), ("Pretend", "true" if pretend else "false"))
+    details = text(read(result.get("details", NULL)))
+    say(f"Committing {group} would involve: {details}" if pretend else f"Committed {group}: {details}")
+
+
+def group_free(call: Call) -> None:
+    """Have a group watched no more."""
+    _of_one(call, "FreeGroup")
+    say(f"Freed {call.arguments[0]}")
+
+
+def group_destroy(call: Call) -> None:
+    """Destroy a group; the plugin answers when all is gone, and what is printed is InfraKit's all the same."""
+    _of_one(call, "DestroyGroup")
+    say(f"destroy {call.arguments[0]} initiated")
+
+
+def group_describe(call: Call) -> None:
+    """Print the instances of a group, and on standard error what went wrong, where skep's group plugin tells it."""
+    description = _of_one(call, "DescribeGroup").get("description", NULL)
+    if call.flags["json"]:
+        say(indented(description, "", "  "))
+        return
+    found = {} if read(description) is None else members(description)
+    say(*instances(found.get("instances", NULL), call.flags["quiet"]))
+    if error := text(read(found.get("error", NULL))):
+        call.log.warning(error)
+
+
+def group_inspect(call: Call) -> None:
+    """Print a group's spec as it was committed, spelling of numbers included."""
+    wanted = call.arguments[0]
+    for group, fields in _groups(call):
+        if group == wanted:
+            spec = f'{{"ID":{string(group)},"Properties":{fields.get("properties", NULL)}}}'
+            say(indented(spec, "", "  "))
+            return
+    raise Failure(f"Group {wanted} is not being watched")
+
+
+def group_ls(call: Call) -> None:
+    """Print the groups that are watched."""
+    groups = [group for group, _ in _groups(call)]
+    if call.flags["json"]:
+        say(indented(f"[{','.join(map(string, groups))}]", "", "  "))
+        return
+    say(*([] if call.flags["quiet"] else ["ID"]), *groups)
+
+
+def _of_one(call: Call, method: str) -> dict[str, str]:
+    return call.plugin("Group").call(method, ("ID", string(call.arguments[0])))
+
+
+def _groups(call: Call) -> list[tuple[str, dict[str, str]]]:
+    """The ID of each, and its spec's fields as written."""
+    specs = map(members, list_of(call.plugin("Group").call("InspectGroups").get("groups", NULL)))
+    return [(text(read(spec.get("id", NULL))), spec) for spec in specs]
+
+
+# --- `infrakit flavor …`.
+
+
+def flavor_validate(call: Call) -> None:
+    """Have a flavor's properties looked at; silence is assent."""
+    plugin = call.plugin("Flavor")
+    plugin.call("Validate", _properties(call), _allocation(call))
+
+
+def flavor_prepare(call: Call) -> None:
+    """Print what the flavor makes of an instance's spec."""
+    if call.arguments == ["-", "-"]:
+        raise Failure("only one of the two files can be read from stdin")
+    plugin = call.plugin("Flavor")
+    properties = _properties(call)
+    spec = instance_spec(read_document(call.arguments[1]))
+    prepared = plugin.call("Prepare", properties, ("Spec", spec), _allocation(call)).get("spec", NULL)
+    say(indented(instance_spec(prepared), "  ", "  "))
+
+
+def flavor_healthy(call: Call) -> None:
+    """Print the health of an instance as a number."""
+    plugin = call.plugin("Flavor")
+    say(plugin.call("Healthy", _properties(call), _instance(call)).get("health", "0"))
+
+
+def flavor_drain(call: Call) -> None:
+    """Take an instance out of service."""
+    plugin = call.plugin("Flavor")
+    plugin.call("Drain", _properties(call), _instance(call))
+    say(f"drained {call.flags['id']}")
+
+
+def _properties(call: Call) -> tuple[str, str]:
+    return "Properties", compact(read_document(call.arguments[0]))
+
+
+def _allocation(call: Call) -> tuple[str, str]:
+    """No logical IDs are an empty list here, not null (infrakit-compat.md 2.4)."""
+    names = ",".join(map(string, call.flags["logical-ids"]))
+    return "Allocation", f'{{"Size":{call.flags["size"]},"LogicalIDs":[{names}]}}'
+
+
+def _instance(call: Call) -> tuple[str, str]:
+    logical, tags = call.flags["logical-id"], call.tags()
+    described = (
+        f'{{"ID":{string(call.flags["id"])},"LogicalID":{string(logical) if logical else NULL},'
+        f'"Tags":{strings(tags) if tags else NULL}}}'
+    )
+    return "Instance", described
+
+
+# --- `infrakit instance …`.
+
+
+def instance_validate(call: Call) -> None:
+    """Have the properties of an instance looked at; the file holds them alone."""
+    plugin = call.plugin("Instance")
+    plugin.call("Validate", ("Properties", compact(read_document(call.arguments[0]))))
+    say("validate:ok")
+
+
+def instance_provision(call: Call) -> None:
+    """Make an instance, and print its ID."""
+    plugin = call.plugin("Instance")
+    result = plugin.call("Provision", ("Spec", instance_spec(read_document(call.arguments[0]))))
+    id = read(result.get("id", NULL))
+    if id is not None:
+        say(text(id))
+
+
+def instance_describe(call: Call) -> None:
+    """Print the instances that have all these tags."""
+    result = call.plugin("Instance").call("DescribeInstances", ("Tags", strings(call.tags())))
+    descriptions = result.get("descriptions", NULL)
+    if call.flags["json"]:
+        say(indented("[]" if descriptions == NULL else descriptions, "", "  "))
+        return
+    say(*instances(descriptions, call.flags["quiet"]))
+
+
+def instance_destroy(call: Call) -> None:
+    """Have an instance destroyed. The plugin says whether it was there: one that it can't list may be there too."""
+    wanted = call.arguments[0]
+    call.plugin("Instance").call("Destroy", ("Instance", string(wanted)))
+    say(f"destroyed {wanted}")
+
+
+# --- `infrakit plugin ls`.
+
+
+def plugin_ls(call: Call) -> None:
+    """Print every plugin that the folder knows; whether they answer is not asked."""
+    found = every(call.log)
+    if call.flags["json"]:
+        rows = [f'{{"Name":{string(one.name)},"Listen":{string(one.address)}}}' for one in found]
+        say(indented(f"[{','.join(rows)}]", "", "  "))
+        return
+    header = [] if call.flags["quiet"] else [f"{'NAME':<20}\tLISTEN"]
+    say(*header, *(f"{one.name:<20}\t{one.address}" for one in found))
+
+
+# --- `infrakit version`.
+
+
+def version(_: Call) -> None:
+    """Print which release this is; it is not stamped with a revision."""
+    say(f"Version: {skep.__version__}", "Revision: Unspecified")

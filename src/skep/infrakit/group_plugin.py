@@ -1,0 +1,403 @@
+"""The Group interface over the control plane."""
+
+from collections.abc import Awaitable, Sequence
+from dataclasses import dataclass
+
+from skep.controller.control_plane import Core
+from skep.controller.group_readiness import Standing
+from skep.controller.machine_identity import GROUP_TAG, fingerprint, made_of
+from skep.infrakit.codec import allocation_to_wire
+from skep.model.errors import (
+    BugError,
+    ConflictError,
+    Fault,
+    InvalidError,
+    NotFoundError,
+    RejectedError,
+    UnavailableError,
+)
+from skep.model.json import NULL, RawJson
+from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription
+from skep.model.plan import REMOVALS
+from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
+from skep.model.state import EVERYTHING
+from skep.ports import Clock, Plugins
+from skep.specs.go_json import GoDecodeError, fields, object_of, string, text, texts, unsigned
+from skep.specs.parse import SourceFile, parse
+from skep.store.documents import SpecDocument, first_spec, spec_of
+
+# --- Groups as InfraKit's programs commit and inspect them (infrakit-compat.md 1.3, 2.4), to specs and back. Pure.
+#
+# Read as Go reads: names of fields in any case, unknown ones passed over, absent ones empty. The faults bear InfraKit's
+# texts, in InfraKit's order. What a spec may not be beyond that is told in skep's own words.
+
+_UPDATING = ("MaxSurge", "MaxUnavailable")
+
+
+@dataclass(frozen=True, slots=True)
+class AskedGroup:
+    """A group as it was sent. `sized`: a size was given, if only 0. `updating`: skep's part, each amount as sent."""
+
+    id: str
+    allocation: Allocation
+    sized: bool
+    instance: PluginRef
+    flavor: PluginRef
+    updating: dict[str, RawJson]
+
+
+def asked_group(group: CommittedGroup) -> AskedGroup:
+    """What is asked for. InvalidError with InfraKit's text for what InfraKit refuses before it asks the plugins."""
+    if not group.id:
+        raise _invalid("Group ID must not be blank")
+    if group.properties == NULL:
+        raise _invalid("Invalid properties: unexpected end of JSON input")
+    try:
+        asked = _read(group.id, group.properties)
+    except GoDecodeError as error:
+        raise _invalid(f"Invalid properties: {error}") from error
+    allocation = asked.allocation
+    if not allocation.logical_ids and not asked.sized:
+        raise _invalid("Allocation must not be blank")
+    if allocation.logical_ids and allocation.size:
+        raise _invalid("Only one Allocation method may be used")
+    return asked
+
+
+def not_found(kind: str, name: str) -> NotFoundError:
+    """InfraKit writes no space after the colon."""
+    return NotFoundError(f"Failed to find {kind} plugin '{name}':Plugin not found: {name}")
+
+
+def _invalid(message: str) -> InvalidError:
+    return InvalidError([Fault(message)])
+
+
+def _read(id: str, properties: RawJson) -> AskedGroup:
+    found = fields(properties, ("Allocation", "Instance", "Flavor", "Updating"))
+    allocation = fields(found.get("Allocation", NULL), ("Size", "LogicalIDs"), "Spec.Allocation")
+    size = allocation.get("Size", NULL)
+    return AskedGroup(
+        id,
+        Allocation(
+            unsigned(size, "Spec.Allocation.Size"),
+            texts(allocation.get("LogicalIDs"), "Spec.Allocation.LogicalIDs"),
+        ),
+        sized=size != NULL,
+        instance=_plugin(found.get("Instance", NULL), "Spec.Instance"),
+        flavor=_plugin(found.get("Flavor", NULL), "Spec.Flavor"),
+        updating=fields(found.get("Updating", NULL), _UPDATING, "Spec.Updating"),
+    )
+
+
+def _plugin(raw: RawJson, place: str) -> PluginRef:
+    found = fields(raw, ("Plugin", "Properties"), place)
+    return PluginRef(text(found.get("Plugin"), f"{place}.Plugin"), found.get("Properties", NULL))
+
+
+def group_spec(asked: AskedGroup) -> GroupSpec:
+    """The very spec that an apply of the same group would make; InvalidError where that would be refused."""
+    document = object_of(ID=string(asked.id), Properties=_properties(asked))
+    try:
+        [parsed] = parse([SourceFile("", document.decode())])
+    except InvalidError as error:
+        raise InvalidError([Fault(fault.message, fault.path) for fault in error.faults]) from error
+    spec = parsed.spec
+    assert isinstance(spec, GroupSpec)  # it has an ID and Properties
+    return spec
+
+
+def _properties(asked: AskedGroup) -> RawJson:
+    updating = {name: value for name, value in asked.updating.items() if value != NULL}
+    parts = {
+        "Allocation": allocation_to_wire(asked.allocation),
+        "Instance": _plugin_to_wire(asked.instance),
+        "Flavor": _plugin_to_wire(asked.flavor),
+        **({"Updating": object_of(**updating)} if updating else {}),
+    }
+    return object_of(**parts)
+
+
+def committed(spec: GroupSpec) -> CommittedGroup:
+    """The group as InspectGroups tells it: Instance, Flavor and Allocation in InfraKit's order, and Updating where it
+    was given."""
+    updating = _updating_to_wire(spec.updating)
+    parts = {
+        "Instance": _plugin_to_wire(spec.instance),
+        "Flavor": _plugin_to_wire(spec.flavor),
+        "Allocation": allocation_to_wire(spec.allocation),
+        **({"Updating": updating} if updating else {}),
+    }
+    return CommittedGroup(spec.id, object_of(**parts))
+
+
+def _plugin_to_wire(ref: PluginRef) -> RawJson:
+    return object_of(Plugin=string(ref.plugin), Properties=ref.properties)
+
+
+def _updating_to_wire(updating: Updating) -> RawJson | None:
+    amounts = zip(_UPDATING, (updating.max_surge, updating.max_unavailable), strict=True)
+    given = {name: str(amount).encode() for name, amount in amounts if amount is not None}
+    return object_of(**given) if given else None
+
+
+# --- What a commit involves, in InfraKit's words (infrakit-compat.md 3.2). Scripts read them: there are no singular
+# forms.
+#
+# Where InfraKit crashes or keeps silent (a takeover of machines that are outdated, changed logical IDs) it is said what
+# really happens, in words of the same kind.
+
+
+@dataclass(frozen=True, slots=True)
+class Committed:
+    """What the text is about of a group's spec: how many or who, and the hash of what they are made of."""
+
+    allocation: Allocation
+    fingerprint: str
+
+
+@dataclass(frozen=True, slots=True)
+class Live:
+    """A machine that is there. `current`: it is as the new spec wants it ("desired" in InfraKit's words)."""
+
+    slot: str | None
+    current: bool
+
+
+def commit_text(before: Committed | None, after: Committed, live: Sequence[Live]) -> str:
+    """`before` is None for a group that is not managed yet; `live` are the machines that bear its tag."""
+    if before is None:
+        return _managing(after.allocation, live)
+    wanted = after.allocation.logical_ids
+    if not wanted:
+        return _sized(before, after, live)
+    if frozenset(wanted) == frozenset(before.allocation.logical_ids):
+        return _rolling(len(wanted))
+    return _renamed(frozenset(wanted), live)
+
+
+def _managing(allocation: Allocation, live: Sequence[Live]) -> str:
+    text = f"Managing {allocation.count} instances"
+    rolled = _rolled(allocation, live)
+    return f"{text}, then {_lower(_rolling(rolled))}" if rolled else text
+
+
+def _rolled(allocation: Allocation, live: Sequence[Live]) -> int:
+    """Machines that are replaced for what they are made of; of too many, outdated ones go first."""
+    wanted = frozenset(allocation.logical_ids)
+    outdated = sum(not one.current for one in live if not wanted or one.slot in wanted)
+    current = sum(one.current for one in live if not wanted or one.slot in wanted)
+    return min(outdated, max(0, allocation.count - current))
+
+
+def _sized(before: Committed, after: Committed, live: Sequence[Live]) -> str:
+    """InfraKit's scaler. It compares the sizes of the specs, not how many machines there are."""
+    size, undesired = after.allocation.count, sum(not one.current for one in live)
+    more = size - before.allocation.count
+    if more < 0:
+        return _shrinking(-more, size, max(0, size - (len(live) - undesired)))
+    growing = f"Adding {more} instances to increase the group size to {size}"
+    if more > 0:
+        return f"{_rolling(undesired)}, then {_lower(growing)}" if undesired else growing
+    if undesired:
+        return _rolling(undesired)
+    return "Noop" if before == after else "Adjusting the instance configuration, no restarts necessary"
+
+
+def _shrinking(fewer: int, size: int, rolled: int) -> str:
+    """InfraKit writes two spaces after the comma."""
+    text = f"Terminating {fewer} instances to reduce the group size to {size}"
+    return f"{text},  then {_lower(_rolling(rolled))}" if rolled else text
+
+
+def _renamed(wanted: frozenset[str], live: Sequence[Live]) -> str:
+    """Other logical IDs than before. InfraKit means to refuse it, and crashes (infrakit-compat.md 3.10: G4, G5)."""
+    there = [one for one in live if one.slot in wanted]
+    missing = len(wanted - {one.slot for one in there})
+    leaving, outdated = len(live) - len(there), sum(not one.current for one in there)
+    parts = [
+        f"Adding {missing} instances for new logical IDs" if missing else "",
+        f"Terminating {leaving} instances without a logical ID of the group" if leaving else "",
+        _rolling(outdated) if outdated else "",
+    ]
+    first, *others = [part for part in parts if part] or ["Noop"]
+    return ", then ".join([first, *map(_lower, others)])
+
+
+def _rolling(count: int) -> str:
+    return f"Performing a rolling update on {count} instances"
+
+
+def _lower(text: str) -> str:
+    return text[0].lower() + text[1:]
+
+
+# --- InfraKit's Group interface over the core: what is committed becomes a spec, and the controllers do the rest.
+#
+# No call holds a lock, and none waits for another group's plugins (infrakit-compat.md 3.10: G1, G7).
+
+LOOK_S = 0.05
+"""How often a destroy that is waited for looks whether it is over."""
+
+PATIENCE_S = 10.0
+"""How long a plugin may be away before who waits for a destroy is told: as long as InfraKit takes to look again, and
+longer than the restart of a program takes."""
+
+TOLD_MAX = 10
+"""So many machines that could not be removed are named; the rest is counted."""
+
+ASKER = "InfraKit's group interface"
+"""Who asked, for the history: the protocol does not tell."""
+
+
+class CommittedGroups:
+    """Implements ports.GroupPlugin."""
+
+    def __init__(self, core: Core, plugins: Plugins, clock: Clock) -> None:
+        self._core, self._plugins, self._clock = core, plugins, clock
+
+    async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
+        """infrakit-compat.md 1.3, in its order, and 3.2. Nothing of it waits for what an earlier commit began."""
+        asked = asked_group(group)
+        await self._validate(asked)
+        spec = group_spec(asked)
+        text = commit_text(*await self._compared(spec))
+        await self._core.take(spec, who or ASKER, pretend=pretend)
+        return text
+
+    async def _validate(self, asked: AskedGroup) -> None:
+        await _found("Flavor", asked.flavor, self._ask_flavor(asked))
+        await _found("Instance", asked.instance, self._ask_instance(asked))
+
+    async def _ask_flavor(self, asked: AskedGroup) -> None:
+        try:
+            flavor = self._plugins.flavor(asked.flavor.plugin)
+        except NotFoundError as error:
+            raise not_found("Flavor", asked.flavor.plugin) from error
+        await flavor.validate(asked.flavor.properties, asked.allocation)
+
+    async def _ask_instance(self, asked: AskedGroup) -> None:
+        try:
+            instance = self._plugins.instance(asked.instance.plugin)
+        except NotFoundError as error:
+            raise not_found("Instance", asked.instance.plugin) from error
+        await instance.validate(asked.instance.properties)
+
+    async def _compared(self, spec: GroupSpec) -> tuple[Committed | None, Committed, Sequence[Live]]:
+        """The group before and after, and the machines that there are, as their own plugin lists them now."""
+        document = await self._core.document(spec.key)
+        before = None if document is None or document.removed else _group_of(document)
+        wanted = fingerprint(spec)
+        first = spec if document is None or before is None else first_spec(document)
+        machines = await self._machines(spec)
+        live = [Live(d.logical_id, made_of(d.tags, spec, first) == wanted) for d in machines]
+        return _told(before), Committed(spec.allocation, wanted), live
+
+    async def _machines(self, spec: GroupSpec) -> Sequence[InstanceDescription]:
+        return await self._plugins.instance(spec.instance.plugin).describe({GROUP_TAG: spec.id})
+
+    async def free(self, group: str, who: str = "") -> None:
+        key = (await self._required(group)).key
+        await self._core.free(key, who or ASKER)
+
+    async def describe(self, group: str) -> GroupDescription:
+        """The machines as their plugin lists them now. Converged is judged by a look that is not older than a second,
+        and is no word about machines that this look has not seen (infrakit-compat.md 3.10: G10)."""
+        document = await self._required(group)
+        view = await self._core.view(document.key)
+        listed = await self._machines(_group_of(document))
+        known = {member.id for member in view.members}
+        converged = view.converged and known == {d.id for d in listed}
+        error = "" if converged else _last_error(await self._core.standing(document.key))
+        return GroupDescription(tuple(listed), converged, error)
+
+    async def inspect(self) -> Sequence[CommittedGroup]:
+        return [committed(_group_of(document)) for document in await self._core.documents(Kind.GROUP)]
+
+    async def destroy(self, group: str, who: str = "") -> None:
+        document = await self._required(group)
+        [change, *_] = await self._core.remove(document.key, who or ASKER, cascade=False, again=True)
+        waiting = _Waiting(group, change.generation, self._clock.monotonic_s())
+        while await self._is_there(document):
+            waiting.look(await self._core.standing(document.key), self._clock.monotonic_s())
+            await self._clock.sleep(LOOK_S)
+
+    async def _is_there(self, before: SpecDocument) -> bool:
+        """ConflictError when the group was committed again before the last machine of its old life had gone."""
+        now = await self._core.document(before.key)
+        if now is None or (now.uid != before.uid and before.uid not in now.lives):
+            return False
+        if not now.removed:
+            raise ConflictError(f"Group '{before.key.name}' was committed again while it was being destroyed")
+        return True
+
+    async def _required(self, group: str) -> SpecDocument:
+        document = await self._core.document(Key(Kind.GROUP, group))
+        if document is None:
+            raise NotFoundError(f"Group '{group}' is not being watched")
+        return document
+
+
+async def _found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
+    """What a plugin says of its properties is passed on as it is; that there is none is said in InfraKit's words."""
+    try:
+        await answer
+    except NotFoundError as error:
+        if str(error) != f"Plugin not found: {ref.plugin}":
+            raise
+        raise not_found(kind, ref.plugin) from error
+
+
+@dataclass(slots=True)
+class _Waiting:
+    """A destroy that somebody waits for. `well_s`: when the plugins were last seen to answer."""
+
+    group: str
+    generation: int
+    well_s: float
+
+    def look(self, standing: Standing, now_s: float) -> None:
+        """UnavailableError where nobody answers for a while, RejectedError when all that is left could not be removed.
+        In either case it is tried again."""
+        seen = standing.seen
+        silent = seen is not None and EVERYTHING in seen.observed.silent
+        if not silent and not standing.trouble:
+            self.well_s = now_s
+        elif now_s - self.well_s >= PATIENCE_S:
+            why = standing.trouble or "its instance plugin does not answer"
+            raise UnavailableError(f"Group '{self.group}' is destroyed as soon as that can be done: {why}")
+        if seen is not None and seen.desired.generation >= self.generation:
+            _refuse_if_stuck(self.group, standing, [m.id for m in seen.observed.members])
+
+
+def _last_error(standing: Standing) -> str:
+    """What is not mended yet, of several what is tried again last (infrakit-compat.md 7 #4)."""
+    failures = [f for f in standing.record.ledger.failures if f.message]
+    if standing.trouble or not failures:
+        return standing.trouble
+    last = max(failures, key=lambda failure: failure.retry_s)
+    return f"{last.subject}: {last.message}" if last.subject else last.message
+
+
+def _refuse_if_stuck(group: str, standing: Standing, left: Sequence[str]) -> None:
+    failures = standing.record.ledger.failures
+    failed = {f.subject: f.message for f in failures if f.kind in REMOVALS and f.count}
+    if not left or not all(member in failed for member in left):
+        return
+    told = [f"{member}: {failed[member]}" for member in left[:TOLD_MAX]]
+    more = [f"and {len(left) - TOLD_MAX} more"] if len(left) > TOLD_MAX else []
+    raise RejectedError(
+        f"{len(left)} instances of group '{group}' could not be destroyed yet and are tried again: "
+        + "; ".join([*told, *more])
+    )
+
+
+def _told(spec: GroupSpec | None) -> Committed | None:
+    return None if spec is None else Committed(spec.allocation, fingerprint(spec))
+
+
+def _group_of(document: SpecDocument) -> GroupSpec:
+    spec = spec_of(document.spec)
+    if not isinstance(spec, GroupSpec):
+        raise BugError(f"{document.key} holds no group")
+    return spec

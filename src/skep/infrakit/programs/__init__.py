@@ -1,0 +1,1 @@
+"""InfraKit's executables. Each serves one plugin on its own socket."""

@@ -1,0 +1,25 @@
+"""`infrakit-flavor-vanilla`: init scripts, tags and attachments as written (infrakit-compat.md 1.1, 4.2)."""
+
+import asyncio
+from contextlib import AsyncExitStack
+
+from starlette.types import ASGIApp
+
+from skep.http_client import UrlFetch
+from skep.infrakit.programs.program import plugin_command, run
+from skep.infrakit.rpc_server import flavor_methods, rpc_app
+from skep.plugins.flavors.vanilla import VanillaFlavor
+
+
+@plugin_command("flavor-vanilla", "Flavor plugin that gives each machine the Init and tags that were written.")
+def main(name: str, log: int) -> None:
+    """Serve it until stopped."""
+
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+        return rpc_app(flavor_methods(VanillaFlavor(UrlFetch(), lenient=True)))
+
+    run(name, log, serve)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,52 @@
+"""`infrakit-instance-terraform`: a machine is a resource of Terraform or OpenTofu (infrakit-compat.md 1.1, 5.3)."""
+
+import asyncio
+import os
+from contextlib import AsyncExitStack, suppress
+from pathlib import Path
+
+import click
+from starlette.types import ASGIApp
+
+from skep.clock import SystemClock
+from skep.infrakit.programs.program import default_folder, plugin_command, run, temporary_folder
+from skep.infrakit.rpc_server import instance_methods, rpc_app
+from skep.plugins.terraform.folder import TerraformFolder
+from skep.plugins.terraform.instances import TerraformInstances
+from skep.plugins.terraform.program import find_program
+
+
+@plugin_command("instance-terraform", "Instance plugin for all that Terraform or OpenTofu can make.")
+@click.option(
+    "--dir",
+    "folder",
+    type=click.Path(path_type=Path),
+    default=None,
+    help="Folder of the machines' files and of your own: providers, backend, networks.  "
+    "[default: ~/.infrakit/terraform]",
+)
+@click.option("--program", default="", help="Program to run.  [default: terraform, else tofu, on the PATH]")
+def main(name: str, log: int, folder: Path | None, program: str) -> None:
+    """Serve it until stopped. Machines that lie where the default was before, in $TMPDIR, are taken along."""
+    place = (folder or default_folder("terraform", "--dir")).absolute()
+
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+        path = find_program(program, os.environ)
+        if folder is None:
+            await TerraformFolder(place, SystemClock()).take_along(Path(temporary_folder()))
+        plugin = TerraformInstances(place, path, os.environ, SystemClock(), lenient=True)
+        finishing = asyncio.create_task(plugin.finish(), name="finish")
+        stack.push_async_callback(_ended, finishing)
+        return rpc_app(instance_methods(plugin))
+
+    run(name, log, serve)
+
+
+async def _ended(task: asyncio.Task[None]) -> None:
+    task.cancel()
+    with suppress(asyncio.CancelledError):
+        await task
+
+
+if __name__ == "__main__":
+    main()

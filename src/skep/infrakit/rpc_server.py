@@ -1,0 +1,441 @@
+"""Serving plugins."""
+
+import asyncio
+import secrets
+import socket
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Generic, TypeVar
+
+import structlog
+from starlette.requests import ClientDisconnect
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from skep.api.errors import Problem
+from skep.api.server import Patience, PeerProtocol, listen_unix, removed_at_exit, serve_on
+from skep.infrakit import calls
+from skep.infrakit.calls import Interface, hello_result, implements_result, read_nothing, types_result
+from skep.infrakit.codec import INVALID_REQUEST, SERVER_ERROR, Refusal, Request, decode_request, error, result
+from skep.infrakit.ports import GroupPlugin
+from skep.model.errors import BugError, Fault, InvalidError, RefusedError, SkepError, UnavailableError
+from skep.model.json import NULL, RawJson
+from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
+from skep.model.spec import Allocation
+from skep.model.state import Phase
+from skep.ports import DrainRequest, FlavorPlugin, InstancePlugin
+from skep.specs.go_json import GoDecodeError, GoTypeError, items, kind_of, quoted, written
+
+# --- Bodies of calls, and how much memory they may take.
+
+BODY_BYTES_MAX = 16 * 1024 * 1024
+"""A machine's Init is some KiB; a cloud takes 16 KiB of it."""
+
+COMMAS_MAX = 200_000
+"""Values in one body cost a hundred times their length while they are read, and time in which nobody else is answered:
+four million that fit into 16 MiB took 1.4 GiB and 20 s. A spec has some hundred; commas in texts count as well."""
+
+HELD_BYTES_MAX = 64 * 1024 * 1024
+"""Bodies of all calls under way: five hundred machines with 128 KiB each."""
+
+
+class BodyRefusedError(Exception):
+    """A body that is not read to its end, with its HTTP status."""
+
+    def __init__(self, status: int, words: str) -> None:
+        self.status = status
+        super().__init__(words)
+
+
+class Bodies:
+    """Reads bodies; what it gave counts until its call has ended."""
+
+    def __init__(self) -> None:
+        self._held = 0
+
+    @asynccontextmanager
+    async def read(self, scope: Scope, receive: Receive) -> AsyncIterator[bytes]:
+        """The whole body. BodyRefusedError where it is too large, or where others hold too much already: the rest
+        is let in and forgotten, so that whoever sends it comes to read the answer. ClientDisconnect where it never
+        came whole: nobody is left to be told."""
+        parts: list[bytes] = []
+        taken = 0
+        try:
+            _check(_told_length(scope), self._held)
+            more = True
+            while more:
+                message = await receive()
+                if message["type"] == "http.disconnect":
+                    raise ClientDisconnect
+                part: bytes = message.get("body", b"")
+                taken += len(part)
+                self._held += len(part)
+                _check(taken, self._held)
+                parts.append(part)
+                more = message.get("more_body", False)
+            body = b"".join(parts)
+            parts.clear()
+            if body.count(b",") > COMMAS_MAX:
+                raise BodyRefusedError(413, f"the request has more than {COMMAS_MAX} values")
+            yield body
+        finally:
+            self._held -= taken
+
+
+def _check(size: int, held: int) -> None:
+    if size > BODY_BYTES_MAX:
+        raise BodyRefusedError(413, "the request is larger than 16 MiB")
+    if held > HELD_BYTES_MAX:
+        raise BodyRefusedError(503, "too many large requests at once: try again in a moment")
+
+
+def _told_length(scope: Scope) -> int:
+    """Content-Length; 0 where there is none. The parser has refused what is no number."""
+    return next((int(value) for name, value in scope["headers"] if name == b"content-length"), 0)
+
+
+# --- InfraKit's plugin server as an ASGI application: JSON-RPC over POST (infrakit-compat.md 2.1 and 2.2).
+#
+# No connection is closed without an answer: what a handler did not expect becomes an error like any other. Bodies are
+# looked at once and never logged, for they hold join tokens (G21).
+
+log = structlog.get_logger()
+
+T = TypeVar("T")
+
+STOPPING = "the plugin is stopping: whether it did what was asked is unknown"
+
+VERSION = "0.1.0"
+"""What InfraKit v0.1.0 asks for, of every interface."""
+
+
+@dataclass(frozen=True, slots=True)
+class Method(Generic[T]):
+    """One method: how its parameters are read, and what answers them; `answer` gets who asked as well."""
+
+    read: Callable[[RawJson], T]
+    answer: Callable[[T, str], Awaitable[RawJson]]
+
+
+AnyMethod = Method[Any]
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """A plugin's interface: its methods without `Instance.`, and which later versions it passes for (2.6).
+
+    implements: those of v0.3.0 to v0.5; hello: master's.
+    """
+
+    name: str
+    implements: tuple[str, ...]
+    hello: str
+    methods: Mapping[str, AnyMethod]
+
+
+@dataclass(frozen=True, slots=True)
+class _Answer:
+    status: int
+    body: bytes
+    type: bytes = b"application/json"
+
+
+def rpc_app(*services: Service) -> ASGIApp:
+    """The application that answers for these interfaces, at any path."""
+    return _App({one.name: one.methods for one in (*services, *_handshakes(services))})
+
+
+def _handshakes(services: tuple[Service, ...]) -> tuple[Service, Service]:
+    """v0.1.0 asks `Plugin`, all later ones `Handshake`."""
+    first = [Interface(one.name, VERSION) for one in services]
+    later = [Interface(one.name, version) for one in services for version in one.implements]
+    hello = [Interface(one.name, one.hello) for one in services]
+    methods = {
+        "Implements": _constant(implements_result(later)),
+        "Hello": _constant(hello_result(hello)),
+        "Types": _constant(types_result(later)),
+    }
+    plugin = Service("Plugin", (), "", {"Implements": _constant(implements_result(first))})
+    return plugin, Service("Handshake", (), "", methods)
+
+
+def _constant(value: RawJson) -> Method[None]:
+    async def answer(params: None, who: str) -> RawJson:
+        return value
+
+    return Method(read_nothing, answer)
+
+
+class _App:
+    def __init__(self, services: Mapping[str, Mapping[str, AnyMethod]]) -> None:
+        self._services = services
+        self._bodies = Bodies()
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        try:
+            await _send(send, _refused(scope) or await self._answered(scope, receive))
+        except ClientDisconnect:  # its body did not come whole: nothing was done, and nobody is left to be told
+            return
+
+    async def _answered(self, scope: Scope, receive: Receive) -> _Answer:
+        try:
+            async with self._bodies.read(scope, receive) as body:
+                request = decode_request(body)
+                del body
+                if isinstance(request, Refusal):
+                    return _Answer(200, request.body)
+                return _Answer(200, await self._call(request, scope["state"].get("peer", "")))
+        except BodyRefusedError as fault:
+            return _Answer(fault.status, error(b"null", SERVER_ERROR, str(fault)))
+
+    async def _call(self, request: Request, who: str) -> bytes:
+        """The body to send; empty for a call that wants no answer."""
+        answer = await self._outcome(request, request.id or b"null", who)
+        return b"" if request.id is None else answer
+
+    async def _outcome(self, request: Request, id: bytes, who: str) -> bytes:
+        name = request.service_method
+        try:
+            method = self._found(name)
+            return result(id, await method.answer(_read(method, request.params), who))
+        except _RefusedError as fault:
+            return error(id, fault.code, str(fault), fault.data)
+        except SkepError as fault:
+            log.debug("a call failed", method=name, error=type(fault).__name__)
+            return error(id, SERVER_ERROR, _words(fault))
+        except asyncio.CancelledError:  # only the server's end does this, and all that is left to do is to say so
+            return error(id, SERVER_ERROR, STOPPING)
+        except Exception as fault:  # the outermost seam: logged with its traceback, never shown
+            return error(id, SERVER_ERROR, _incident(fault, name))
+
+    def _found(self, name: str) -> AnyMethod:
+        """_RefusedError has gorilla/rpc's words for what is not there."""
+        service, _, method = name.partition(".")
+        if name.count(".") != 1:
+            raise _RefusedError(SERVER_ERROR, f"rpc: service/method request ill-formed: {quoted(name)}")
+        if service not in self._services:
+            raise _RefusedError(SERVER_ERROR, f"rpc: can't find service {quoted(name)}")
+        if method not in self._services[service]:
+            raise _RefusedError(SERVER_ERROR, f"rpc: can't find method {quoted(name)}")
+        return self._services[service][method]
+
+
+class _RefusedError(Exception):
+    def __init__(self, code: int, words: str, data: RawJson = NULL) -> None:
+        self.code, self.data = code, data
+        super().__init__(words)
+
+
+def _read(method: Method[T], params: RawJson) -> T:
+    """What the parameters say; _RefusedError has Go's words for what they can't be."""
+    try:
+        return _read_either(method, params)
+    except GoDecodeError as fault:
+        raise _RefusedError(INVALID_REQUEST, str(fault), written(params)) from fault
+
+
+def _read_either(method: Method[T], params: RawJson) -> T:
+    """An object, or a list of which the first is one: where that fails, the words are those of Go's second try."""
+    if kind_of(params) == "array":
+        (first, *_) = (*items(params, "", "[1]interface {}"), NULL)
+        return method.read(first)
+    try:
+        return method.read(params)
+    except GoTypeError as fault:
+        raise GoTypeError(params, "", "[1]interface {}") from fault
+
+
+def _refused(scope: Scope) -> _Answer | None:
+    """Why this is no call at all, as gorilla/rpc says it; None for one that may be."""
+    if scope["method"] != "POST":
+        return _plain(405, f"rpc: POST method required, received {scope['method']}")
+    given = next((value for name, value in scope["headers"] if name == b"content-type"), b"")
+    kind = given.split(b";", 1)[0].strip().decode("latin-1")
+    if kind.lower() not in ("", "application/json"):
+        return _plain(415, f"rpc: unrecognized Content-Type: {kind}")
+    return None
+
+
+def _plain(status: int, text: str) -> _Answer:
+    return _Answer(status, text.encode(), b"text/plain; charset=utf-8")
+
+
+async def _send(send: Send, answer: _Answer) -> None:
+    length = str(len(answer.body)).encode()
+    headers = [(b"content-type", answer.type), (b"content-length", length)]
+    await send({"type": "http.response.start", "status": answer.status, "headers": headers})
+    await send({"type": "http.response.body", "body": answer.body})
+
+
+def _words(fault: SkepError) -> str:
+    """On one line: clients of InfraKit print it as part of one."""
+    return "; ".join(map(str, fault.faults)) if isinstance(fault, InvalidError) else str(fault)
+
+
+def _incident(fault: Exception, method: str) -> str:
+    incident = secrets.token_hex(4)
+    log.error("a call failed", incident=incident, method=method, exc_info=fault)
+    return f"internal error (incident {incident}): a bug in skep; the plugin's log tells more under this ID"
+
+
+# --- skep's plugins as InfraKit's interfaces: each method of infrakit-compat.md 2.4 over one of ports.py.
+
+
+def instance_methods(plugin: InstancePlugin) -> Service:
+    """The interface `Instance`."""
+
+    async def validate(properties: RawJson, who: str) -> RawJson:
+        if properties == NULL:
+            raise InvalidError([Fault("Request Properties must be set")])
+        await plugin.validate(properties)
+        return calls.OK
+
+    async def provision(spec: InstanceSpec, who: str) -> RawJson:
+        instance = await plugin.provision(spec)
+        if not instance:  # InfraKit's group plugin dies of it (G3)
+            raise BugError("the plugin made a machine and gave no ID for it")
+        return calls.id_object(instance)
+
+    async def destroy(instance: str, who: str) -> RawJson:
+        await plugin.destroy(instance)
+        return calls.OK
+
+    async def describe(tags: Mapping[str, str], who: str) -> RawJson:
+        return calls.descriptions_result(await plugin.describe(tags))
+
+    methods: Mapping[str, AnyMethod] = {
+        "Validate": Method(calls.read_properties, validate),
+        "Provision": Method(calls.read_provision, provision),
+        "Destroy": Method(calls.read_instance_destroy, destroy),
+        "DescribeInstances": Method(calls.read_describe_instances, describe),
+    }
+    return Service("Instance", ("0.1.0", "0.3.0", "0.5.0"), "0.6.1", methods)
+
+
+def flavor_methods(plugin: FlavorPlugin) -> Service:
+    """The interface `Flavor`."""
+
+    async def validate(asked: tuple[RawJson, Allocation], who: str) -> RawJson:
+        await plugin.validate(*asked)
+        return calls.OK
+
+    async def prepare(asked: tuple[RawJson, InstanceSpec, Allocation], who: str) -> RawJson:
+        return calls.spec_result(await plugin.prepare(*asked))
+
+    async def healthy(asked: tuple[RawJson, InstanceDescription], who: str) -> RawJson:
+        properties, instance = asked
+        (answer,) = await plugin.healthy(properties, [instance])
+        return calls.health_result(answer.health)
+
+    async def drain(asked: tuple[RawJson, InstanceDescription], who: str) -> RawJson:
+        properties, instance = asked
+        await plugin.drain(properties, instance, DrainRequest(), _advance)
+        return calls.OK
+
+    methods: Mapping[str, AnyMethod] = {
+        "Validate": Method(calls.read_flavor_validate, validate),
+        "Prepare": Method(calls.read_prepare, prepare),
+        "Healthy": Method(calls.read_member, healthy),
+        "Drain": Method(calls.read_member, drain),
+    }
+    return Service("Flavor", ("0.1.0",), "0.1.1", methods)
+
+
+async def _advance(phase: Phase) -> None:
+    """Who drains over a socket keeps no ledger here: a drain that is asked again begins again."""
+
+
+def group_methods(plugin: GroupPlugin) -> Service:
+    """The interface `Group`."""
+
+    async def commit(asked: tuple[CommittedGroup, bool], who: str) -> RawJson:
+        group, pretend = asked
+        return calls.details_result(await plugin.commit(group, pretend=pretend, who=who))
+
+    async def free(group: str, who: str) -> RawJson:
+        await plugin.free(group, who)
+        return calls.OK
+
+    async def describe(group: str, who: str) -> RawJson:
+        return calls.group_description_result(await plugin.describe(group))
+
+    async def destroy(group: str, who: str) -> RawJson:
+        await plugin.destroy(group, who)
+        return calls.OK
+
+    async def inspect(asked: None, who: str) -> RawJson:
+        return calls.groups_result(await plugin.inspect())
+
+    methods: Mapping[str, AnyMethod] = {
+        "CommitGroup": Method(calls.read_commit, commit),
+        "FreeGroup": Method(calls.read_id, free),
+        "DescribeGroup": Method(calls.read_id, describe),
+        "DestroyGroup": Method(calls.read_id, destroy),
+        "InspectGroups": Method(calls.read_nothing, inspect),
+    }
+    return Service("Group", ("0.1.0",), "0.1.1", methods)
+
+
+# --- A plugin's socket: its name is the plugin's, its folder is where plugins are found (infrakit-compat.md 1.5, 2.1).
+
+PATIENCE = Patience(idle_s=3600, grace_s=10)
+"""Go's clients keep connections for as long as they live and poll over them; ten seconds is InfraKit's own grace."""
+
+
+class PluginProtocol(PeerProtocol):
+    """Lets a connection wait for its first request as long as for any later one: Go's clients open some to keep."""
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        super().connection_made(transport)
+        self._stop_clock()
+
+    def on_headers_complete(self) -> None:
+        """An upgrade is refused: the parser takes what follows for another protocol, and the body would be lost."""
+        upgrade = self.parser.should_upgrade()
+        if upgrade:
+            words = "this server speaks HTTP/1.1 alone: leave the header upgrade out"
+            self.scope["state"]["refused"] = (501, Problem(words, "Invalid"))
+        super().on_headers_complete()
+        if upgrade:
+            self.cycle.keep_alive = False
+
+    def eof_received(self) -> bool:  # type: ignore[override]
+        """Whoever has said all and listens still gets the answer; half a request is told to be one."""
+        cycle = self.cycle
+        if cycle is not None and not cycle.response_complete and not self._in_body:
+            cycle.keep_alive = False
+            return True
+        if self._deadline is not None:
+            self._refuse(400, Problem("the request ended before it was whole", "Invalid"))
+        return False
+
+
+@contextmanager
+def plugin_socket(name: str, folder: Path) -> Iterator[socket.socket]:
+    """The listening socket of the plugin `name`, removed at the end; the folder is made where it is not there.
+
+    Whoever connects waits until it is served. RefusedError: the name is held, by which process it says (G16), or is
+    no name.
+    """
+    if name in ("", ".", "..") or "/" in name or "\0" in name:
+        raise RefusedError(f"a plugin's name is the name of a file, and {name!r} is none: set --name")
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise UnavailableError(f"can't make the folder of plugins {folder}: {error.strerror}") from error
+    with listen_unix(folder / name, "--name") as listener, removed_at_exit(folder / name):
+        yield listener
+
+
+async def answer_on(listener: socket.socket, app: ASGIApp, stop: asyncio.Event, patience: Patience = PATIENCE) -> None:
+    """Answer until `stop`; what is under way then has ten seconds."""
+    await serve_on(listener, app, PluginProtocol, patience, stop)
+
+
+async def serve_plugin(
+    name: str, app: ASGIApp, folder: Path, stop: asyncio.Event, patience: Patience = PATIENCE
+) -> None:
+    """Both: the plugin `name` until `stop`."""
+    with plugin_socket(name, folder) as listener:
+        await answer_on(listener, app, stop, patience)

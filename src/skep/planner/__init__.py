@@ -1,0 +1,1 @@
+"""Decides what should happen. Pure functions: no clock, randomness or I/O."""

@@ -1,0 +1,68 @@
+"""Constraints: where a workload may run. Nodes of a Swarm and plain Engines are compared alike."""
+
+import re
+from collections.abc import Iterable, Iterator
+
+from skep.model.engine import ARCHITECTURES, Node, architecture
+from skep.model.spec import WorkloadSpec
+
+ENGINE_LABEL = "engine.labels."
+_NODE_LABEL = "node.labels."
+
+_CONSTRAINT = re.compile(r"\s*(\S+?)\s*(==|!=)\s*(.*?)\s*")
+_ARCHITECTURE = "node.platform.arch"
+
+
+def constraint_parts(constraint: str) -> tuple[str, str, str]:
+    """Key, operator and value."""
+    match = _CONSTRAINT.fullmatch(constraint)
+    return (match[1], match[2], match[3]) if match else (constraint, "==", "")
+
+
+def is_met(constraint: str, value: str | None) -> bool:
+    """Whether it holds where its key has this value, None for none. As SwarmKit compares: without regard to case; but
+    an architecture has several names."""
+    key, operator, wanted = constraint_parts(constraint)
+    if value is not None and key.lower() == _ARCHITECTURE:
+        value, wanted = architecture(value), architecture(wanted)
+    return (value is not None and value.lower() == wanted.lower()) == (operator == "==")
+
+
+def for_swarm(constraints: Iterable[str]) -> Iterator[str]:
+    """The same for a Swarm, which knows an architecture by the kernels' names alone."""
+    for constraint in constraints:
+        key, operator, value = constraint_parts(constraint)
+        names = [kernels for kernels, images in ARCHITECTURES.items() if images == architecture(value)]
+        if key.lower() != _ARCHITECTURE or not names or names == [value.lower()]:
+            yield constraint
+        elif operator == "==":
+            yield f"{key}=={names[0]}"
+        else:
+            yield from (f"{key}!={name}" for name in names)
+
+
+def may_run(spec: WorkloadSpec, node: Node) -> bool:
+    """Whether a global service surely gets a task there; False where a constraint is of what is not known of nodes."""
+    return is_open(node) and all(_holds(constraint, node) for constraint in spec.constraints)
+
+
+def is_open(node: Node) -> bool:
+    """Whether it gets new tasks."""
+    return node.state != "down" and node.availability == "active"
+
+
+def _holds(constraint: str, node: Node) -> bool:
+    key, _, _ = constraint_parts(constraint)
+    facts = {
+        "node.id": node.id,
+        "node.hostname": node.hostname,
+        "node.role": node.role,
+        "node.platform.os": node.os_type,
+        _ARCHITECTURE: node.architecture,
+    }
+    lower = key.lower()
+    if lower.startswith(_NODE_LABEL):
+        return is_met(constraint, node.labels.get(key[len(_NODE_LABEL) :]))
+    if lower.startswith(ENGINE_LABEL):
+        return is_met(constraint, node.engine_labels.get(key[len(ENGINE_LABEL) :]))
+    return bool(facts.get(lower)) and is_met(constraint, facts[lower])

@@ -1,0 +1,131 @@
+"""What Docker refuses of a workload that is well-formed: the one place that knows it before a cluster is asked.
+
+Asked of what people send, never of what is stored: that a cluster refuses itself, in its own words. The limits are
+those of Docker Engine 20.10 to 28.5 and of SwarmKit (manager/controlapi/service.go, manager/constraint/constraint.go).
+"""
+
+import posixpath
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from skep.model.engine import ClusterKind
+from skep.model.errors import Fault
+from skep.model.placeholders import OF_NODES, asked_for
+from skep.model.spec import Mount, WorkloadSpec
+from skep.planner.constraints import constraint_parts
+
+LIMIT_NANO_CPUS_MIN = 10_000_000
+"""A hundredth of a core: the kernel refuses a smaller quota, and so the container never starts."""
+
+MEMORY_MIN = 6 * 1024 * 1024
+"""The Engine refuses to create a container with less; SwarmKit takes 4 MiB, and its tasks are rejected."""
+
+ARGUMENT_MAX = 128 * 1024 - 1
+"""The kernel starts no program with a longer argument or variable (MAX_ARG_STRLEN)."""
+
+REPOSITORY_MAX = 255
+"""Characters of an image's name without tag and digest (distribution/reference)."""
+
+_SERVICE = re.compile(r"[a-zA-Z0-9](?:[-_]*[A-Za-z0-9]+)*")
+_VALUE = re.compile(r"[a-z0-9:\-_ \t.*()?+\[\]\\^$|/]+", re.IGNORECASE | re.ASCII)
+_ID = re.compile(r"[0-9a-f]{64}")
+
+_ALONE = ("host", "none")
+_NOT_FOR_SERVICES = {
+    "none": "a Swarm has no such network; leave it out, or run the workload on plain Engines",
+    "ingress": "is the routing mesh itself, which Ports use without being told; leave it out",
+}
+
+
+def faults_on(kind: ClusterKind, spec: WorkloadSpec) -> Iterator[Fault]:
+    """What clusters of this kind would refuse for good, by field. Of an unknown kind: what all would."""
+    yield from _always(spec)
+    if kind is ClusterKind.SWARM:
+        yield from _on_swarm(spec)
+    if kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC) and 0 < spec.resources.reserve_memory_bytes < MEMORY_MIN:
+        yield Fault("must be at least 6MiB on plain Engines", "Resources.Reservations.Memory")
+    if kind is ClusterKind.CLASSIC:
+        yield from _of_nodes(spec)
+
+
+def _always(spec: WorkloadSpec) -> Iterator[Fault]:
+    if 0 < spec.resources.limit_nano_cpus < LIMIT_NANO_CPUS_MIN:
+        yield Fault("must be at least 0.01: the kernel has no smaller limit", "Resources.Limits.Cpus")
+    if 0 < spec.resources.limit_memory_bytes < MEMORY_MIN:
+        yield Fault("must be at least 6MiB: Docker starts no container with less", "Resources.Limits.Memory")
+    if len(_repository(spec.image)) > REPOSITORY_MAX:
+        yield Fault(f"the name before the tag must have at most {REPOSITORY_MAX} characters", "Image")
+    yield from _mounts(spec.mounts)
+    yield from _too_long(spec)
+    if len(spec.networks) > 1:
+        for index, name in enumerate(spec.networks):
+            if name in _ALONE:
+                yield Fault(f"{name} can't be combined with other networks", f"Networks[{index}]")
+
+
+def _repository(image: str) -> str:
+    name = image.partition("@")[0]
+    head, slash, last = name.rpartition("/")
+    return f"{head}{slash}{last.partition(':')[0]}"
+
+
+def _mounts(mounts: Sequence[Mount]) -> Iterator[Fault]:
+    """The Engine compares what paths mean, not how they are written."""
+    first: dict[str, int] = {}
+    for index, mount in enumerate(mounts):
+        target = posixpath.normpath(f"/{mount.target.lstrip('/')}")
+        path = f"Mounts[{index}].Target"
+        if target == "/":
+            yield Fault("is / itself, on which nothing can be mounted", path)
+        elif (other := first.setdefault(target, index)) != index and mounts[other].target != mount.target:
+            yield Fault(f"is the same folder as Mounts[{other}].Target", path)
+
+
+def _too_long(spec: WorkloadSpec) -> Iterator[Fault]:
+    told = "is longer than the 128 KiB that a program can be started with; mount a file instead"
+    for name, value in spec.env:
+        if _is_long(f"{name}={value}"):
+            yield Fault(told, f"Env.{name}")
+    for field, words in (("Command", spec.command), ("Args", spec.args)):
+        yield from (Fault(told, f"{field}[{index}]") for index, word in enumerate(words) if _is_long(word))
+
+
+def _is_long(text: str) -> bool:
+    return len(text) > ARGUMENT_MAX // 4 and len(text.encode()) > ARGUMENT_MAX
+
+
+def _of_nodes(spec: WorkloadSpec) -> Iterator[Fault]:
+    """Placeholders that nobody can fill before the manager has chosen a node."""
+    texts = {f"Env.{name}": value for name, value in spec.env}
+    for index, mount in enumerate(spec.mounts):
+        texts |= {f"Mounts[{index}].Source": mount.source, f"Mounts[{index}].Target": mount.target}
+    for path, text in texts.items():
+        for name in sorted(asked_for(text) & OF_NODES):
+            yield Fault(f"{{{{.{name}}}}} is not known there: a classic Swarm manager chooses the node itself", path)
+
+
+def _on_swarm(spec: WorkloadSpec) -> Iterator[Fault]:
+    if not _SERVICE.fullmatch(spec.name):
+        yield Fault("a service's name on a Swarm has only letters, digits and, inside, - and _", "Name")
+    if _ID.fullmatch(spec.image):
+        yield Fault("a Swarm takes no image by its ID; name it", "Image")
+    yield from _constraints(spec.constraints)
+    for index, name in enumerate(spec.networks):
+        if name in _NOT_FOR_SERVICES:
+            yield Fault(_NOT_FOR_SERVICES[name], f"Networks[{index}]")
+    if "host" in spec.networks:
+        for index, port in enumerate(spec.ports):
+            if port.mode == "ingress":
+                told = "must be host with Networks [host]: the routing mesh does not reach it; or leave Ports out"
+                yield Fault(told, f"Ports[{index}].Mode")
+
+
+def _constraints(constraints: Iterable[str]) -> Iterator[Fault]:
+    for index, constraint in enumerate(constraints):
+        _, _, value = constraint_parts(constraint)
+        if not _VALUE.fullmatch(value):
+            yield Fault(
+                f"a Swarm takes no value {value or 'that is empty'}: letters, digits, spaces and : - _ . / * ( ) ? + | "
+                "only, without quotes",
+                f"Constraints[{index}]",
+            )

@@ -1,0 +1,486 @@
+"""Independent check of every plan."""
+
+from collections import Counter
+from collections.abc import Iterator
+
+from skep.model.plan import REMOVALS, Action, ActionKind, Plan, Reason
+from skep.model.state import EVERYTHING, HEALTH, Desired, Entry, Health, Ledger, Life, Member, Observed, Phase, Role
+
+# --- The world as the linter of plans counts it, apart from the planner.
+
+ENDED = (Life.GONE, Life.DEAD)
+
+
+class View:
+    """`alive` and not being removed, `leaving` if they are; `promised`: creations under way that nobody has seen;
+    `taken` by this plan, and `staying` after it."""
+
+    def __init__(self, plan: Plan, desired: Desired, observed: Observed, ledger: Ledger) -> None:
+        self.plan, self.desired, self.observed, self.ledger = plan, desired, observed, ledger
+        self.by_id = {m.id: m for m in observed.members}
+        self.creating = [e for e in ledger.entries if e.kind is ActionKind.CREATE]
+        self.creates = [a for a in plan.actions if a.kind is ActionKind.CREATE]
+        self.removals = [a for a in plan.actions if a.kind in REMOVALS]
+        self.removing = {e.member for e in ledger.entries if e.kind in REMOVALS}
+        self.alive = [m for m in observed.members if m.life not in ENDED and m.id not in self.removing]
+        self.leaving = [m for m in observed.members if m.life not in ENDED and m.id in self.removing]
+        requests = {m.request for m in observed.members if m.life not in ENDED}
+        self.promised = [e for e in self.creating if not e.request or e.request not in requests]
+        self.failures = {(f.subject, f.kind): f for f in ledger.failures}
+        self.taken = [self.by_id[a.member] for a in self.removals if a.member in self.by_id]
+
+        taken = {m.id for m in self.taken}
+        self.staying = [m for m in self.alive if m.id not in taken]
+
+    def is_settled(self, member: Member | Entry) -> bool:
+        settled, placed = self.desired.settled, member.source in self.desired.sources
+        return bool(settled) and placed and member.fingerprint == settled and not self.is_current(member)
+
+    def is_current(self, member: Member | Entry) -> bool:
+        misplaced = self.desired.numbered and member.source not in self.desired.sources
+        same_template = not misplaced and member.fingerprint == self.desired.fingerprint
+        same_machine = not misplaced and member.replace_sha == self.desired.replace_sha != ""
+        return same_template or same_machine
+
+
+# --- What the linter of plans knows of numbered members (semantics.md W9, W24, W30, W35, W38).
+
+
+def _stops(view: View) -> Iterator[str]:
+    """Only what is unhealthy is stopped, and only where its slot is made anew."""
+    for action in view.plan.actions:
+        member = view.by_id.get(action.member)
+        if action.kind is not ActionKind.STOP or member is None:
+            continue
+        sick = member.life is Life.RUNNING and member.health is Health.UNHEALTHY
+        if not view.desired.numbered or not sick or action.reason is not Reason.UNHEALTHY:
+            yield f"{member.id} is to be stopped, and nothing says that it must be"
+        if member.foreign:
+            yield f"{member.id} was not made by skep and is to be stopped"
+
+
+def _numbers(view: View) -> Iterator[str]:
+    """Every creation fills a slot that nobody bears, is about to bear or has not yet left, and each slot once."""
+    if not view.desired.numbered:
+        return
+    held = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)}
+    held |= {e.slot for e in view.creating}
+    for slot, count in Counter(a.slot for a in view.creates).items():
+        if slot is None or not slot.isdecimal():
+            yield f"{slot} is no number"
+        if count > 1 or slot in held:
+            yield f"slot {slot} would be filled twice"
+        if slot in view.desired.done:
+            yield f"slot {slot} has completed and would be filled again"
+    for slot in {a.slot for a in view.creates if _is_over(view, a)}:
+        yield f"slot {slot} ended too often and would be filled again"
+
+
+def _is_over(view: View, action: Action) -> bool:
+    """What ended before a roll is no matter of a new one."""
+    failure, most = view.failures.get((action.slot or "", ActionKind.START)), view.desired.limits.restarts_max
+    counts = failure is not None and (bool(action.fingerprint) or not failure.settled)
+    return failure is not None and counts and 0 < most <= failure.count
+
+
+def _sources(view: View) -> Iterator[str]:
+    """W35: nothing is made where nobody answers, where there is no room, or while anything may be there unseen."""
+    if not view.desired.numbered:
+        return
+    seen, most = view.observed, view.desired.per_source_max
+    held = Counter(m.source for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD))
+    held.update(e.source for e in view.promised)
+    held.update(a.source for a in view.creates)
+    for source in {a.source for a in view.creates}:
+        if source not in view.desired.sources:
+            yield f"{source or 'nowhere'} is no place to make anything"
+        elif source in seen.silent or source in seen.lost:
+            yield f"{source} does not answer and something is to be made there"
+        if most and held[source] > most:
+            yield f"there would be {held[source]} on {source}, and at most {most} have room"
+    if view.creates and seen.unlisted:
+        yield "something is to be made, and nobody knows what lives on a source that is silent"
+
+
+def _batches(view: View) -> Iterator[str]:
+    """W9, W10: one, two, four, eight, and after a failure one again. What is made and starts yet was a success."""
+    if not view.desired.numbered or not view.creates:
+        return
+    failed = ("", ActionKind.CREATE) in view.failures
+    asked = [e for e in view.creating if not _is_asked_alone(view, e.source, view.is_settled(e))]
+    made = 0 if failed else sum(e.phase is Phase.CREATED for e in asked)
+    pending = len(asked) - made
+    streak, begun = 0 if failed else view.ledger.streak + made, _paced(view)
+    most = next((size for least, size in ((15, begun), (7, 8), (3, 4), (1, 2)) if streak >= least), 1)
+    if begun > most:
+        yield f"{begun} would be made at once after {streak} that went well"
+    if pending and begun and streak < 15:
+        yield "a batch would begin before the last one has ended"
+
+
+def _paced(view: View) -> int:
+    return sum(not _is_asked_alone(view, a.source, bool(a.fingerprint)) for a in view.creates)
+
+
+def _is_asked_alone(view: View, source: str, settled: bool) -> bool:
+    """Whether it owes an answer, or could not get the image: that of the settled template is another one."""
+    failure = view.failures.get((source, ActionKind.CREATE))
+    return failure is not None and bool(failure.counted or (failure.pull and (failure.settled or not settled)))
+
+
+def _pulls(view: View) -> Iterator[str]:
+    """W32, W33: of a source that could not get the image one try at a time is asked."""
+    pulls = {f.subject: f.settled for f in view.ledger.failures if f.pull}
+    tries = Counter(e.source for e in view.creating if not view.is_settled(e) or pulls.get(e.source))
+    asked = (a.source for a in view.creates if not a.fingerprint or pulls.get(a.source))
+    for source, count in Counter(asked).items():
+        if source in pulls and count + tries[source] > 1:
+            yield f"{source} could not get the image and would be asked for it {count + tries[source]} times at once"
+
+
+PROVEN_S = 2.0
+"""What numbered members have to be well for before they make up for old ones, where the spec says nothing (W44)."""
+
+
+def _proofs(view: View) -> Iterator[str]:
+    """W42, W44: for old ones that serve only those make up that have been well for long enough."""
+    desired, reasons = view.desired, (Reason.OUTDATED, Reason.SURPLUS)
+    old = {a.member for a in view.removals if a.reason in reasons}
+    going = [m for m in view.taken if m.id in old and m.healthy and not view.is_current(m)]
+    if not desired.numbered or desired.removed or not going:
+        return
+    least_s = PROVEN_S if desired.limits.min_ready_s is None else desired.limits.min_ready_s
+    left = [m for m in view.alive if m.healthy and m not in going]
+    proven = any(m.well_s >= least_s for m in going)
+    sure = sum(m.well_s >= least_s or (not proven and not view.is_current(m)) for m in left)
+    if sure < desired.size - desired.max_unavailable:
+        yield f"{going[0].id} is to go, and of those that are left only {sure} have proven that they serve"
+
+
+def _as_before(view: View) -> Iterator[str]:
+    """W42, W45: while a roll has proven nothing, what must serve and doesn't is made of the settled template, and no
+    more than that. Who is late is not known here: then they may be made, and need not."""
+    made = [a for a in view.creates if a.fingerprint]
+    if any(a.fingerprint != view.desired.settled for a in made):
+        yield "something is to be made of a template that nobody asked for, nor all ever followed"
+    missing = _missing_as_before(view)
+    if len(made) > missing:
+        yield f"{len(made)} are to be made as before the roll, and {missing} are missing"
+    left, total = missing - len(made), len(view.staying) + len(view.promised) + len(view.creates)
+    is_new = len(view.creates) > len(made) and _is_there_any_settled(view)
+    if is_new and left > 0 and total + left > view.desired.size + view.desired.max_surge:
+        yield f"{left} are to be made as before the roll, and new ones would take their room"
+
+
+def _missing_as_before(view: View) -> int:
+    desired = view.desired
+    least_s = PROVEN_S if desired.limits.min_ready_s is None else desired.limits.min_ready_s
+    if not desired.settled or not desired.numbered or desired.paused or desired.once or desired.removed:
+        return 0
+    if any(m.healthy and view.is_current(m) and m.well_s >= least_s for m in view.alive):
+        return 0
+    coming = sum(view.is_settled(m) and _may_serve_soon(view, m) for m in view.alive)
+    coming += sum(map(view.is_settled, view.promised))
+    serving = sum(m.healthy for m in view.staying)
+    unheard = sum(m.life is Life.UNKNOWN and not view.is_settled(m) for m in view.alive)
+    return max(0, desired.size - desired.max_unavailable - serving - coming - unheard)
+
+
+def _is_there_any_settled(view: View) -> bool:
+    alive = any(view.is_settled(m) and (m.healthy or _may_serve_soon(view, m)) for m in view.alive)
+    return alive or any(view.is_settled(e) for e in view.promised)
+
+
+def _may_serve_soon(view: View, member: Member) -> bool:
+    slot = view.failures.get((member.slot or "", ActionKind.START))
+    refused = member.life is Life.STOPPED and slot is not None and slot.counted == member.id
+    return not (refused or member.healthy or member.health is Health.UNHEALTHY)
+
+
+def _graves(view: View) -> Iterator[str]:
+    """The last dead of a slot that is used, or is to be filled, is kept for its logs."""
+    if not view.desired.numbered or view.desired.removed:
+        return
+    last = _last_dead(view)
+    buried = {a.member for a in view.removals} & {m.id for m in last.values()}
+    if not buried:
+        return
+    used = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)} | _due(view, last)
+    used |= {e.slot for e in view.promised} | {a.slot for a in view.creates} | view.desired.done
+    for slot, member in last.items():
+        if member.id in buried and slot in used:
+            yield f"{member.id} is to be removed, and it is the last that ended of slot {slot}"
+
+
+def _due(view: View, last: dict[str, Member]) -> set[str]:
+    """Slots that ended and are to be filled: the lowest of them, so many as are missing."""
+    held = {m.slot for m in view.staying} | {e.slot for e in view.creating} | {a.slot for a in view.creates}
+    borne = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)}
+    counted = {f.subject for f in view.ledger.failures if f.kind is ActionKind.START and f.counted and f.count}
+    empty = sorted((s for s in counted | (last.keys() - borne) if s.isdecimal() and s not in held), key=int)
+    return set(empty[: max(0, view.desired.size - len(view.staying) - len(view.promised) - len(view.creates))])
+
+
+def _last_dead(view: View) -> dict[str, Member]:
+    dead = [m for m in view.observed.members if m.life is Life.DEAD and m.id not in view.removing]
+    return {m.slot: m for m in sorted(dead, key=lambda m: (-m.sick_s, m.created_s, m.id)) if m.slot is not None}
+
+
+def _dead_ends(view: View) -> Iterator[str]:
+    """What has ended is made anew: it is neither started nor changed."""
+    for action in view.plan.actions:
+        member = view.by_id.get(action.member)
+        if member is not None and member.life is Life.DEAD and action.kind not in REMOVALS:
+            yield f"{member.id} has ended, and something else than its removal is to be done"
+
+
+NUMBERED_RULES = (_stops, _numbers, _sources, _batches, _pulls, _proofs, _as_before, _graves, _dead_ends)
+"""Rules that say nothing of groups and services, but that nothing of theirs is stopped."""
+
+
+# --- A linter of plans that stands apart from the planner and runs before the first action.
+#
+# It shares no decision with the planner: it knows only the promises, counts for itself, and says which are broken.
+
+
+def check_plan(plan: Plan, desired: Desired, observed: Observed, ledger: Ledger) -> tuple[str, ...]:
+    """The promises that this plan would break, in words; empty for a good plan."""
+    view = View(plan, desired, observed, ledger)
+    return tuple(fault for rule in _RULES for fault in rule(view))
+
+
+def _identity(view: View) -> Iterator[str]:
+    if (view.plan.key, view.plan.generation) != (view.desired.key, view.desired.generation):
+        yield "the plan is for another key or generation"
+
+
+def _subjects(view: View) -> Iterator[str]:
+    """Every act but a creation is on a member that was seen, that nothing is under way on, and only once."""
+    under_way = {e.member for e in view.ledger.entries if e.member}
+    creating = {e.request for e in view.creating}
+    for member, count in Counter(a.member for a in view.plan.actions if a.member).items():
+        seen = view.by_id.get(member)
+        if seen is None:
+            yield f"{member} was not seen"
+        elif member in under_way or (seen.request and seen.request in creating):
+            yield f"something is under way on {member}"
+        if count > 1:
+            yield f"{member} is acted on {count} times"
+    for action in view.plan.actions:
+        if not action.member and action.kind is not ActionKind.CREATE:
+            yield f"a {action.kind} names no member"
+
+
+def _silence(view: View) -> Iterator[str]:
+    """Unknown is not absent (architecture.md)."""
+    if EVERYTHING in view.observed.silent and view.plan.actions:
+        yield "nothing is known of the members, and still something is to be done"
+    for action in view.plan.actions:
+        member = view.by_id.get(action.member)
+        if member is not None and (member.life is Life.UNKNOWN or member.source in view.observed.silent):
+            yield f"{member.id} is to be acted on, and its source is silent"
+    if HEALTH in view.observed.silent and not view.desired.removed:
+        for member in view.taken:
+            if member.life is Life.RUNNING:
+                yield f"{member.id} is to be removed, and nobody can say how it is"
+
+
+def _drains(view: View) -> Iterator[str]:
+    """N15: of a Swarm one machine that serves is away at a time, whatever group it is of."""
+    most = view.desired.drains_max
+    drained = [a.member for a in view.removals if a.kind is ActionKind.DRAIN]
+    drained = [member for member in drained if member in view.by_id and view.by_id[member].healthy]
+    if not drained or not most:
+        return
+    if view.desired.hold_drain:
+        yield f"{drained[0]} is to be drained in spite of a hold"
+    under_way = sum(e.kind is ActionKind.DRAIN for e in view.ledger.entries)
+    if under_way + len(drained) > most:
+        yield f"{under_way + len(drained)} would be drained at once, and at most {most} may be"
+
+
+def _own(view: View) -> Iterator[str]:
+    """Nobody saws off the branch that he sits on, unless the whole tree is to go."""
+    own = "" if view.desired.removed else view.desired.own
+    for member in view.taken:
+        if own and member.slot == own and member.life is Life.RUNNING:
+            yield f"{member.id} is to be removed, and this controller runs on it"
+
+
+def _ceiling(view: View) -> Iterator[str]:
+    """W42, N39: never more than the size and the surge by our own hand; those being removed are still there."""
+    if not view.creates:
+        return
+    total = len(view.staying) + len(view.promised) + len(view.creates)
+    there = total + len(view.leaving) + len(view.alive) - len(view.staying)
+    allowed = view.desired.size + view.desired.max_surge
+    if there > allowed:
+        yield f"there would be {there}, and at most {allowed} are allowed"
+    to_roll = [
+        *(m.id for m in view.staying if not view.is_current(m)),
+        *(e for e in view.promised if not view.is_current(e)),
+        *(a for a in view.creates if a.fingerprint),
+    ]
+    if total > view.desired.size and not to_roll:
+        yield f"there would be {total} of {view.desired.size}, and there is nothing to roll"
+    under_way = len(view.creating) + len(view.creates)
+    if under_way > view.desired.limits.parallel:
+        yield f"{under_way} creations at once are more than {view.desired.limits.parallel}"
+
+
+def _floor(view: View) -> Iterator[str]:
+    """W42: never fewer available than the size less what may be unavailable, unless the environment took them."""
+    if view.desired.removed:
+        return
+    healthy_taken = sum(m.healthy for m in view.taken)
+    left = sum(m.healthy for m in view.alive) - healthy_taken
+    spare = 1 if view.desired.role is Role.MANAGER else view.desired.max_unavailable
+    if healthy_taken and left < view.desired.size - spare:
+        yield f"{left} would be available, and at least {view.desired.size - spare} must be"
+
+
+def _victims(view: View) -> Iterator[str]:
+    """W18: of cattle, no more are surplus than there are too many, and healthy ones only when no others are left."""
+    if view.desired.slots is not None or view.desired.removed:
+        return
+    overtaken = {
+        m.id for m in view.alive if view.desired.numbered and m.life is Life.STOPPED and not view.is_current(m)
+    }
+    surplus = {a.member for a in view.removals if a.reason in (Reason.SURPLUS, Reason.SUPERSEDED)} - overtaken
+    too_many = max(0, len(view.alive) - view.desired.size)
+    if len(surplus) > too_many:
+        yield f"{len(surplus)} would go as surplus, and there are {too_many} too many"
+    others = [m.id for m in view.alive if not m.healthy and m.life is not Life.UNKNOWN]
+    healthy = [m.id for m in view.alive if m.id in surplus and m.healthy]
+    if len(healthy) > max(0, too_many - len(others)):
+        yield f"{healthy[0]} is healthy and would go before {', '.join(others)}"
+
+
+def _reasons(view: View) -> Iterator[str]:
+    """N29, and that what is said of a member is so: sick, outdated, or stopped for good."""
+    for action in view.removals:
+        member = view.by_id.get(action.member)
+        if member is not None:
+            yield from _unreasonable(view, action, member)
+    if sum(a.reason is Reason.UNHEALTHY for a in view.removals) > 1:
+        yield "more than one would be replaced as unhealthy at once"
+
+
+def _unreasonable(view: View, action: Action, member: Member) -> Iterator[str]:
+    if action.reason is Reason.UNHEALTHY and member.healthy:
+        yield f"{member.id} is to go as unhealthy, and it is healthy"
+    if action.reason is Reason.OUTDATED and view.is_current(member):
+        yield f"{member.id} is to go as outdated, and it is not"
+    if action.reason is Reason.DEAD and member.life not in (Life.GONE, Life.DEAD) and not _gave_up(view, member):
+        yield f"{member.id} is to go as dead, and it might be started"
+    if view.desired.hold and action.reason in (Reason.UNHEALTHY, Reason.OUTDATED):
+        yield f"{member.id} is to be replaced, and nothing may be created"
+    if member.foreign and member.life is not Life.GONE and not view.desired.removed:
+        yield f"{member.id} was not made by skep and is to be removed"
+
+
+def _gave_up(view: View, member: Member) -> bool:
+    """A stopped member is started before it is replaced, a manager always (architecture.md)."""
+    if view.desired.numbered:
+        slot = view.failures.get((member.slot or "", ActionKind.START))
+        return member.life is Life.STOPPED and slot is not None and slot.counted == member.id
+    start = view.failures.get((member.id, ActionKind.START))
+    tries = start.count if start is not None else 0
+    votes = view.desired.role is Role.MANAGER and view.desired.formed
+    return member.life is Life.STOPPED and tries >= view.desired.limits.start_attempts and not votes
+
+
+def _removal_of_the_key(view: View) -> Iterator[str]:
+    """W5: nothing is made for what is being removed; and nothing is removed that is wanted."""
+    if view.desired.removed and any(a.kind not in REMOVALS for a in view.plan.actions):
+        yield "the key is being removed, and something else than a removal is to be done"
+    for action in view.plan.actions:
+        if action.reason is Reason.REMOVED and not view.desired.removed:
+            yield f"{action.member} is to be removed with its key, which stays"
+    moves = [a for a in view.plan.actions if a.kind is ActionKind.UPDATE and a.reason is Reason.OUTDATED]
+    if view.desired.hold and (view.creates or moves):
+        yield "something is to be created or moved to the new spec in spite of a hold"
+    if view.desired.removed and view.desired.hold_removal and view.removals:
+        yield "something is to be removed in spite of a hold"
+
+
+def _pauses(view: View) -> Iterator[str]:
+    """W49: nothing is rolled while that is paused. A service is outdated by its count alone then."""
+    if view.desired.paused and not view.desired.in_place:
+        for action in view.plan.actions:
+            if action.reason is Reason.OUTDATED:
+                yield f"{action.kind} {action.member or action.slot or 'one'} is part of a roll, and that is paused"
+
+
+def _slots(view: View) -> Iterator[str]:
+    """Every creation fills a slot that is wanted and empty, and each slot once."""
+    if view.desired.numbered:
+        return
+    if view.desired.slots is None:
+        if any(a.slot is not None for a in view.creates):
+            yield "cattle have no slots"
+        return
+    taken = Counter(m.slot for m in view.observed.members) + Counter(e.slot for e in view.promised)
+    for slot, count in Counter(a.slot for a in view.creates).items():
+        if slot not in view.desired.slots:
+            yield f"slot {slot} is not wanted"
+        if count + taken[slot] > 1:
+            yield f"slot {slot} would be filled twice"
+
+
+def _managers(view: View) -> Iterator[str]:
+    """N2, N3, 4.1: one change to the managers at a time, and never below a majority by our own hand."""
+    desired = view.desired
+    if desired.role is not Role.MANAGER or not desired.formed or desired.removed:
+        return
+    changes = [*view.creates, *view.removals]
+    in_flight = [*view.creating, *(e for e in view.ledger.entries if e.kind in REMOVALS)]
+    if len(changes) + (len(in_flight) if changes else 0) > 1:
+        yield "more than one change to the managers at once"
+    members = [m for m in view.observed.members if m.id not in view.removing]
+    for action in view.removals:
+        yield from _majority(action, members)
+        yield from _spare(desired, action, members)
+    if view.creates and any(not m.healthy for m in view.observed.members):
+        yield "a manager would be added while another does not answer"
+
+
+def _majority(action: Action, members: list[Member]) -> Iterator[str]:
+    """4.1: what the engine itself asks of the managers that stay when a vote goes."""
+    if any(m.id == action.member and not m.votes for m in members):
+        return
+    rest = [m for m in members if m.id != action.member and m.votes]
+    reachable = sum(m.healthy for m in rest)
+    if reachable < len(rest) // 2 + 1:
+        yield f"without {action.member}, {reachable} of {len(rest)} managers would be no majority"
+
+
+def _spare(desired: Desired, action: Action, members: list[Member]) -> Iterator[str]:
+    """N3, N4: a manager that answers goes only while all do, and one more than a majority stays."""
+    if not any(m.id == action.member and m.healthy for m in members):
+        return
+    silent = [m.id for m in members if not m.healthy]
+    if silent:
+        yield f"{action.member} answers and would go while {silent[0]} does not"
+    to_one = desired.size == 1 and action.reason is Reason.SURPLUS
+    rest = len(members) - 1
+    if rest < rest // 2 + 2 and not to_one and not desired.max_unavailable:
+        yield f"without {action.member}, {rest} managers would have no spare"
+
+
+_RULES = (
+    _identity,
+    _subjects,
+    _silence,
+    _drains,
+    _own,
+    _ceiling,
+    _floor,
+    _victims,
+    _reasons,
+    _removal_of_the_key,
+    _pauses,
+    _slots,
+    _managers,
+    *NUMBERED_RULES,
+)

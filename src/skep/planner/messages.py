@@ -1,0 +1,354 @@
+"""The only place that words plans and events."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+
+from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
+from skep.model.spec import Kind, WorkloadSpec
+from skep.model.state import ConditionType, Entry, Failure, Phase, Record
+from skep.model.views import FieldView
+from skep.planner.service_spec import (
+    LEFT_SO,
+    RENEWED,
+    at_once,
+    clash_of,
+    has_health_check,
+    pause_s,
+    update_config,
+    updating_of,
+)
+
+# --- The only place where plans become English, so that text and deed can't part.
+
+VALUE_MAX = 80
+"""Characters of a value that are told of it in a sentence."""
+
+NONE, EMPTY = "none", '""'
+
+CONTAINER_ID_SHOWN = 12
+"""As `docker ps` shows it."""
+
+_WHY = {
+    Reason.MISSING: "one is missing",
+    Reason.DEAD: "it is gone for good",
+    Reason.STOPPED: "it does not run",
+    Reason.SURPLUS: "there are more than asked for",
+    Reason.UNHEALTHY: "it has been unhealthy for too long",
+    Reason.OUTDATED: "the spec has changed",
+    Reason.SUPERSEDED: "a newer spec has overtaken it",
+    Reason.REMOVED: "its spec was removed",
+    Reason.DRIFTED: "it was changed from outside",
+}
+
+TRIED_AGAIN = "the spec is as before: what failed is tried again"
+
+_ENDED = "it has ended, and its number has a later one or none"
+"""Of a container (Reason.DEAD): its engine still has it."""
+
+AS_BEFORE = "as before the roll, of which nothing is available yet"
+"""What is made of the settled template, and why."""
+
+_ADOPTED = "it exists already"
+
+_INCOMPLETE = "it lacks what Images names, or has another build of it"
+"""Of a machine (Reason.DRIFTED): the spec may have changed, or an image on this host."""
+
+_LEFT_SO = "the Swarm left it so"
+_RENEWED = "this host was logged in anew"
+
+_ACTION_VERBS = {
+    ActionKind.CREATE: "create",
+    ActionKind.ADOPT: "adopt",
+    ActionKind.START: "start",
+    ActionKind.STOP: "stop",
+    ActionKind.UPDATE: "update",
+    ActionKind.DRAIN: "drain and remove",
+    ActionKind.DESTROY: "remove",
+}
+
+_NOTES = {
+    NoteKind.HELD: "waiting",
+    NoteKind.WAITING_FOR_QUORUM: "waiting for the managers' quorum",
+    NoteKind.PAUSED: "the roll-out is paused",
+    NoteKind.ROLL_REFUSED: "the newest spec can't be carried out",
+    NoteKind.REVISION_FAILED: "this release failed (apply another, or use skep workload rollback or retry)",
+    NoteKind.REMEDIATION_RESTRICTED: "too many are unhealthy at once, so none is replaced",
+    NoteKind.SOURCE_SILENT: "waiting for an answer",
+    NoteKind.BACKING_OFF: "will be tried again",
+    NoteKind.CRASH_LOOPING: "it ends again and again",
+    NoteKind.RETRIES_EXHAUSTED: "it ended too often and is left alone until the spec changes, or retry",
+    NoteKind.UNPLACEABLE: "there is nowhere to make it",
+    NoteKind.PROGRESS_DEADLINE_EXCEEDED: "it comes no closer to its spec",
+    NoteKind.JOB_FAILED: "it failed and is not tried again until the spec changes, or retry",
+    NoteKind.IMAGE_PULL_FAILED: "it could not get the image",
+    NoteKind.PARTITION_SUSPECTED: "so many fell silent at once that the fault may be on our side",
+}
+
+_OF_NUMBERS = frozenset({NoteKind.CRASH_LOOPING, NoteKind.RETRIES_EXHAUSTED, NoteKind.JOB_FAILED})
+"""Notes whose subject is the number of a container."""
+
+_PHASES = {
+    Phase.BEGUN: "beginning",
+    Phase.PROVISION: "provisioning",
+    Phase.CREATED: "starting",
+    Phase.PREPARE: "preparing to join",
+    Phase.DRAIN: "draining",
+    Phase.WAIT: "waiting for its tasks to move",
+    Phase.DEMOTE: "demoting",
+    Phase.REMOVED: "removing it from the cluster",
+    Phase.DESTROYED: "destroying",
+    Phase.AWAITED: "done, waiting to see it",
+}
+
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+def explain(plan: Plan) -> tuple[str, ...]:
+    """One sentence for each action, then one for each thing left undone."""
+    actions = tuple(explain_action(plan.key.kind, action) for action in plan.actions)
+    return actions + tuple(explain_note(note, plan.key.name) for note in plan.notes)
+
+
+def explain_action(kind: Kind, action: Action) -> str:
+    """`create machine 10.20.0.10: one is missing`."""
+    subject = _subject(kind, action)
+    what = f" ({', '.join(action.detail)})" if action.detail else ""
+    return f"{_ACTION_VERBS[action.kind]} {subject}: {_why(kind, action)}{what}"
+
+
+def _why(kind: Kind, action: Action) -> str:
+    if (action.kind, action.reason) == (ActionKind.ADOPT, Reason.DRIFTED):
+        return _ADOPTED
+    if kind is Kind.GROUP and action.reason is Reason.DRIFTED:
+        return _INCOMPLETE
+    if action.detail and LEFT_SO.issuperset(action.detail):
+        return _LEFT_SO
+    if action.detail == (RENEWED,):
+        return _RENEWED
+    if kind is Kind.WORKLOAD and action.source and action.reason is Reason.DEAD:
+        return _ENDED
+    return f"{_WHY[action.reason]}, {AS_BEFORE}" if action.fingerprint else _WHY[action.reason]
+
+
+def explain_note(note: Note, name: str = "") -> str:
+    """`waiting: cluster managers has no manager yet`. `name`: of the workload whose container it may tell of."""
+    if note.kind is NoteKind.IMAGE_PULL_FAILED and note.detail.startswith("could not"):
+        return of_source(note.subject, note.detail)
+    subject = f"{name}.{note.subject}" if name and note.subject and note.kind in _OF_NUMBERS else note.subject
+    return ": ".join(part for part in (subject, _NOTES[note.kind], note.detail) if part)
+
+
+def of_source(source: str, message: str) -> str:
+    """`edge-1: could not pull image web:9: …`: an error with the engine that it is of, which it may name itself."""
+    return f"{source}: {unplaced(source, message)}"
+
+
+def unplaced(source: str, message: str) -> str:
+    """An error without the engine that it is of, for where that is told anyhow."""
+    return message.replace(f" on {source}:", ":", 1)
+
+
+def explain_retry(note: Note, ahead_s: float, name: str = "") -> str:
+    """The same, with the time of the next try; `ahead_s` is the wall clock's lead over the planner's."""
+    told = explain_note(note, name)
+    at = _EPOCH + timedelta(seconds=int(note.retry_s + ahead_s))
+    return f"{told}; next try at {at:%Y-%m-%dT%H:%M:%SZ}" if note.retry_s else told
+
+
+def explain_field(field: FieldView) -> str:
+    """`Image web:1 -> web:2`; of a secret value only that it is another: `Env.TOKEN changed`."""
+    if field.field == "Env":
+        return "Env in another order"
+    if field.secret:
+        return f"{field.field} {field.change}"
+    old, new = _around_the_difference(field.old, field.new)
+    old, new = NONE if field.change == "added" else old, NONE if field.change == "removed" else new
+    return f"{field.field} {old} -> {new}"
+
+
+def _around_the_difference(old: str, new: str) -> tuple[str, str]:
+    """Both texts in one line each; of long ones what differs, with a little before it."""
+    old, new = (text if text.isprintable() else json.dumps(text) for text in (old, new))
+    if max(len(old), len(new)) <= VALUE_MAX:
+        return old or EMPTY, new or EMPTY
+    same = next(
+        (at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), min(len(old), len(new))
+    )
+    begin = max(0, same - VALUE_MAX // 4)
+    return _cut(old, begin), _cut(new, begin)
+
+
+def _cut(text: str, begin: int) -> str:
+    """At most VALUE_MAX characters from `begin` on, with … for what is left out."""
+    begin = begin if len(text) > VALUE_MAX else 0
+    part = text[begin : begin + VALUE_MAX]
+    return ("…" if begin else "") + (part or EMPTY) + ("…" if begin + VALUE_MAX < len(text) else "")
+
+
+def explain_entry(kind: Kind, entry: Entry) -> str:
+    """`create machine 10.20.0.10: provisioning`."""
+    return f"{_ACTION_VERBS[entry.kind]} {_subject(kind, entry)}: {_PHASES[entry.phase]}"
+
+
+def _subject(kind: Kind, of: Action | Entry) -> str:
+    if kind is Kind.WORKLOAD:
+        return _container(of) if of.source else "service"
+    names = " ".join(part for part in (of.slot, f"({of.member})" if of.slot and of.member else of.member) if part)
+    return f"machine {names}" if names else "a machine"
+
+
+def _container(of: Action | Entry) -> str:
+    short = f" ({of.member[:CONTAINER_ID_SHOWN]})" if of.member else ""
+    return f"container {of.slot}{short} on {of.source}"
+
+
+# --- What happened to a key between two of its records, in words: what failed or ended, and what it is now.
+
+_ACTION_NOUNS = {
+    ActionKind.CREATE: "creation",
+    ActionKind.ADOPT: "adoption",
+    ActionKind.START: "start",
+    ActionKind.STOP: "stop",
+    ActionKind.UPDATE: "update",
+    ActionKind.DRAIN: "removal",
+    ActionKind.DESTROY: "removal",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class News:
+    """One line of the journal: a word (Failed, Ended, Available, ProgressDeadlineExceeded, …) and a sentence."""
+
+    reason: str
+    message: str
+
+
+def news(before: Record, after: Record, *, numbered: bool, now_s: float) -> tuple[News, ...]:
+    """Told once: each failure as often as it was counted, Available when it flips, that a rollout is late (W46),
+    has failed or is refused.
+
+    `now_s` is the clock of the ledger.
+    """
+    return (
+        *_failures(before, after, numbered, now_s),
+        *_available(before, after),
+        *_given_up(before, after),
+        *_refused(before, after),
+    )
+
+
+def _failures(before: Record, after: Record, numbered: bool, now_s: float) -> Iterator[News]:
+    counted = {(f.subject, f.kind, f.pull): f.count for f in before.ledger.failures}
+    for failure in after.ledger.failures:
+        if failure.message and failure.count > counted.get((failure.subject, failure.kind, failure.pull), 0):
+            yield _told(after.key.kind, failure, numbered, now_s)
+
+
+def _told(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> News:
+    if failure.pull:
+        told = unplaced(failure.subject, failure.message)
+        return News("Failed", f"pull on {failure.subject}: {told}; {_next(failure, now_s)}")
+    return _ended(failure, now_s) if numbered and failure.counted else _failed(kind, failure, now_s)
+
+
+def _ended(failure: Failure, now_s: float) -> News:
+    if failure.kind is not ActionKind.START:
+        return News("Failed", f"creation on {failure.subject}: {failure.message}")
+    times = f", {failure.count} times in a row" if failure.count > 1 else ""
+    return News("Ended", f"container {failure.subject} ended{times}: {failure.message}; {_next(failure, now_s)}")
+
+
+def _failed(kind: Kind, failure: Failure, now_s: float) -> News:
+    return News(
+        "Failed", f"{_ACTION_NOUNS[failure.kind]}{_of(kind, failure)}: {failure.message}; {_next(failure, now_s)}"
+    )
+
+
+def _of(kind: Kind, failure: Failure) -> str:
+    """A container by its short ID; where one was to be made (`ledger.subject`) the engine, by its whole name."""
+    if not failure.subject:
+        return ""
+    if kind is Kind.WORKLOAD and failure.kind is ActionKind.CREATE:
+        return f" on {failure.subject}"
+    return f" of {failure.subject[:12] if kind is Kind.WORKLOAD else failure.subject}"
+
+
+def _next(failure: Failure, now_s: float) -> str:
+    seconds = failure.retry_s - now_s
+    return f"again in {seconds:.0f} s" if seconds >= 1 else "again at once"
+
+
+def _available(before: Record, after: Record) -> Iterator[News]:
+    was = next((c for c in before.conditions if c.type is ConditionType.AVAILABLE), None)
+    now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)
+    if was is not None and now is not None and was.status != now.status:
+        away = next((c.message for c in after.conditions if c.type is ConditionType.UNREACHABLE and c.status), "")
+        seen = now.message if now.message == UNSEEN else f"{now.message} {'are known to serve' if away else 'serve'}"
+        yield News("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)
+
+
+def _given_up(before: Record, after: Record) -> Iterator[News]:
+    """A rollout that is late or has failed."""
+    news = {NoteKind.PROGRESS_DEADLINE_EXCEEDED.value, NoteKind.REVISION_FAILED.value} - {
+        c.reason for c in before.conditions
+    }
+    yield from (News(c.reason, c.message) for c in after.conditions if c.reason in news)
+
+
+def _refused(before: Record, after: Record) -> Iterator[News]:
+    """Of each generation anew."""
+    is_told = any(c.type is ConditionType.ROLL_REFUSED for c in before.conditions)
+    if not is_told or before.observed_generation != after.observed_generation:
+        refused = (c for c in after.conditions if c.type is ConditionType.ROLL_REFUSED)
+        yield from (News(NoteKind.ROLL_REFUSED.value, c.message) for c in refused)
+
+
+# --- How a Swarm replaces the replicas of a service, in words, for people who plan it (semantics.md W41, W44).
+
+BLIND = "without a HealthCheck "
+"""Nobody knows then when a replica serves."""
+
+MADE_ANEW = (
+    "a Swarm can't change the Mode of a service: it is removed and created again, and all its replicas are away until "
+    "the new ones run"
+)
+EVERYWHERE = ", one on each node that fits"
+
+
+def pace(spec: WorkloadSpec) -> str:
+    """Empty where nobody is served less than before."""
+    if spec.restart.once or (spec.mode == "replicated" and not spec.count):
+        return ""
+    return _of_one(spec) if spec.mode == "replicated" and spec.count == 1 else _of_many(spec)
+
+
+def pace_on_engines(spec: WorkloadSpec) -> str:
+    """The note for plain Engines; empty unless a replica must stop before its successor starts."""
+    if spec.restart.once or not clash_of(spec) or updating_of(spec).max_surge:
+        return ""
+    if spec.count == 1:
+        return _of_one(spec)
+    return f"each replica is stopped before its successor starts, since both would {clash_of(spec)}"
+
+
+def _of_one(spec: WorkloadSpec) -> str:
+    if update_config(spec)["Order"] == "stop-first":
+        why = f", since both would {clash_of(spec)}" if clash_of(spec) else ""
+        return f"the one replica is stopped before its successor starts, and away meanwhile{why}"
+    return "" if has_health_check(spec) else f"{BLIND}the one replica is away while its successor starts"
+
+
+def _of_many(spec: WorkloadSpec) -> str:
+    number, wait_s = at_once(spec), spec.updating.min_ready_s or pause_s(spec)
+    many, one = ("replicas are", "ones") if number > 1 else ("replica is", "one")
+    later = f", the next {one} {wait_s:g} s later" if wait_s else ""
+    if clash_of(spec) and update_config(spec)["Order"] == "stop-first":
+        later += f"; each is stopped before its successor starts, since both would {clash_of(spec)}"
+    return f"{'' if has_health_check(spec) else BLIND}{number} {many} replaced at a time{later}"
+
+
+UNSEEN = "no service of it is seen"
+"""How many are wanted of it is told by the service, so that there is nothing to count without one."""

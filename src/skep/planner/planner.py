@@ -1,0 +1,360 @@
+"""`plan(desired, observed, ledger, now)`: the list of steps."""
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+
+from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Plan, Reason
+from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
+from skep.model.views import EffectView
+from skep.planner import health, replicas, rollout
+from skep.planner.draft import Draft
+from skep.planner.members import ENDED, LASTING_MAX_S, Census, first_to_go, health_known, is_current, keep_order, take
+from skep.planner.placement import STREAK_FULL
+
+# --- When to look at a key again by time alone.
+
+CONVERGING_S = 1.0
+"""A key that is not where it should be is looked at every second: Swarm has no task events (architecture.md)."""
+
+UNLISTED_S = 5.0
+"""What does not show on an engine that answers, or as it was, will show within a minute or so (semantics.md F9)."""
+
+_LASTING = frozenset({NoteKind.PAUSED, NoteKind.ROLL_REFUSED, NoteKind.REVISION_FAILED, NoteKind.BACKING_OFF})
+"""What only people change, by a new spec or by resuming it; or what has a time of its own."""
+
+
+def after_s(draft: Draft) -> float | None:
+    """Seconds; None where only an event can change the answer."""
+    waits = [w for w in (draft.wake_s, _poll_s(draft)) if w is not None]
+    return max(0.01, min(waits)) if waits else None
+
+
+def _poll_s(draft: Draft) -> float | None:
+    if draft.census.desired.numbered:
+        return _poll_numbered_s(draft)
+    return None if _is_at_rest(draft) else CONVERGING_S
+
+
+def _is_at_rest(draft: Draft) -> bool:
+    census = draft.census
+    is_refused = not census.staying and any(note.kind is NoteKind.ROLL_REFUSED for note in draft.notes)
+    size = 0 if census.desired.removed or is_refused else census.desired.size
+    lasting = all(note.kind in _LASTING for note in draft.notes)
+    quiet = not census.ledger.entries and not draft.actions and lasting and census.observed.complete
+    return quiet and census.available == len(census.staying) == size
+
+
+def _poll_numbered_s(draft: Draft) -> float | None:
+    """Engines tell what happens to containers, and the end of an action wakes its key: what is left to be polled for
+    is a source that is silent, and what a listing does not show yet. Acts that failed are done again at their time."""
+    ledger = draft.census.ledger
+    if draft.census.observed.silent or any(e.phase is Phase.AWAITED for e in ledger.entries):
+        return CONVERGING_S
+    if not ledger.entries:
+        return UNLISTED_S if _is_unsure(draft) else None
+    return min((f.retry_s - draft.now_s for f in ledger.failures if f.retry_s > draft.now_s), default=None)
+
+
+def _is_unsure(draft: Draft) -> bool:
+    """Whether some may be there that do not show, or may not be there that showed."""
+    return bool(draft.census.observed.unlisted) or any(m.life is Life.UNKNOWN for m in draft.census.staying)
+
+
+# --- The planner: what to do next about one key. It decides, and does nothing.
+#
+# Each step adds actions to what the steps before it left; the order is the order in which they are carried out: clean
+# up what is gone, remove what is too much, bring back what stopped, mend in place, remove the sick and what the roll
+# replaces, then fill what is missing and what the roll adds. Removals come first, so that a plan counts on what it
+# removes itself and planning again with it under way adds nothing. For managers, `managers` lets at most one change
+# through, and that one only if the majority stays.
+
+
+def plan(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Plan:
+    """The next actions for a key, given what is seen and what is already under way. `now_s` is the ledger's clock."""
+    if EVERYTHING in observed.silent:
+        note = Note(NoteKind.SOURCE_SILENT, detail=observed.why or "nothing is known of the members")
+        return Plan(desired.key, desired.generation, (), (note,), CONVERGING_S)
+    census = take(desired, observed, ledger)
+    draft = Draft(census, now_s)
+    for step in _steps(desired):
+        step(draft)
+    return Plan(desired.key, desired.generation, tuple(draft.actions), draft.notes, after_s(draft))
+
+
+Step = Callable[[Draft], None]
+
+
+def _steps(desired: Desired) -> Iterable[Step]:
+    if desired.removed:
+        return _REMOVED_NUMBERED if desired.numbered else (_remove_all,)
+    if desired.numbered:
+        return _NUMBERED
+    return _NAMED_OR_ALIKE
+
+
+def _remove_all(draft: Draft) -> None:
+    desired = draft.census.desired
+    if desired.hold_removal:
+        draft.note(NoteKind.HELD, detail=desired.hold_removal)
+        return
+    for member in (*draft.census.gone, *draft.census.dead, *draft.census.free):
+        draft.remove(member, Reason.REMOVED, limit=desired.limits.parallel)
+
+
+def _clean_up(draft: Draft) -> None:
+    for member in draft.census.gone:
+        draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
+
+
+def _mend_in_place(draft: Draft) -> None:
+    desired = draft.census.desired
+    for member in draft.untouched():
+        tried_again = bool(member.failed) and _is_tried_again(draft.census)
+        outdated = desired.in_place and (not is_current(desired, member) or member.rolled_back or tried_again)
+        if member.failed and not outdated:
+            kind = NoteKind.JOB_FAILED if desired.once else NoteKind.RETRIES_EXHAUSTED
+            draft.note(kind, detail=member.detail)
+        elif member.trouble is not None and not (member.healthy and member.well_s >= LASTING_MAX_S):
+            draft.note(member.trouble, detail=member.detail)
+        if member.foreign:
+            _adopt(draft, member)
+        elif _refused_by_cluster(draft.census, member):
+            draft.note(NoteKind.REVISION_FAILED, detail=member.detail)
+        elif outdated and desired.hold:
+            draft.note_hold()
+        elif outdated:
+            draft.try_act(Action(ActionKind.UPDATE, Reason.OUTDATED, member.slot, member.id, member.drift))
+        elif member.drift and member.life is Life.RUNNING:
+            draft.try_act(Action(ActionKind.UPDATE, Reason.DRIFTED, member.slot, member.id, member.drift))
+
+
+def _is_tried_again(census: Census) -> bool:
+    """Whether people asked for it: a new generation forgets what was applied. The first one asked for nothing again,
+    and finds a service there if that was freed, or if skep lost its store."""
+    return census.desired.generation > 1 and census.ledger.applied != census.desired.fingerprint
+
+
+def _adopt_others(draft: Draft) -> None:
+    for member in draft.untouched():
+        if member.foreign:
+            _adopt(draft, member)
+
+
+def _adopt(draft: Draft, member: Member) -> None:
+    draft.try_act(Action(ActionKind.ADOPT, Reason.DRIFTED, member.slot, member.id, member.drift))
+
+
+def _refused_by_cluster(census: Census, member: Member) -> bool:
+    """The cluster undid or paused this very revision: applying it again would repeat the failure (architecture.md)."""
+    return census.desired.in_place and member.rolled_back and census.ledger.applied == census.desired.fingerprint
+
+
+def _remove_surplus(draft: Draft) -> None:
+    census, desired = draft.census, draft.census.desired
+    extra = _extra_cattle(census, draft.awaited) if desired.slots is None else _extra_pets(census)
+    draft.unwanted.update(m.id for m in extra)
+    free = {m.id for m in draft.untouched()}
+    for member in extra:
+        if member.id not in free or not _may_go(draft, member):
+            continue
+        superseded = member.life is Life.PENDING and not is_current(desired, member)
+        reason = Reason.SUPERSEDED if superseded else Reason.SURPLUS
+        draft.remove(member, reason, limit=rollout.drains(desired))
+
+
+def _may_go(draft: Draft, member: Member) -> bool:
+    """What serves, or may serve for all that is known, goes only if it can be spared."""
+    if member.life is Life.RUNNING and not health_known(draft.census.observed):
+        return False
+    return rollout.may_leave(draft, member)
+
+
+def _extra_pets(census: Census) -> list[Member]:
+    """Duplicates, and those in slots that nobody wants; the latter leave as the new slots fill, as in a roll."""
+    free = set(census.desired.slots or ())
+    extra: list[Member] = []
+    for member in sorted(census.staying, key=lambda m: keep_order(census.desired, m)):
+        if member.slot in free:
+            free.discard(member.slot)
+        else:
+            extra.append(member)
+    return first_to_go(census, extra)
+
+
+def _extra_cattle(census: Census, awaited: frozenset[str]) -> list[Member]:
+    """The first to go until the size is left, and the surge for those still to be rolled: the roll removes those."""
+    desired, outdated, left = census.desired, len(census.outdated), len(census.staying)
+    extra: list[Member] = []
+    surge = 0 if rollout.is_refused(desired) else desired.max_surge
+    known = [m for m in census.staying if m.life is not Life.UNKNOWN]
+    for member in first_to_go(census, known, awaited) if left > desired.size else ():
+        if left <= desired.size + min(surge, outdated):
+            break
+        extra.append(member)
+        left -= 1
+        outdated -= not is_current(desired, member)
+    return extra
+
+
+def _fill_missing(draft: Draft) -> None:
+    desired = draft.census.desired
+    room = max(0, desired.size - draft.total)
+    empty: Sequence[str | None] = [None] * room
+    if desired.slots is not None:
+        taken = _taken(draft.census)
+        empty = [slot for slot in desired.slots if slot not in taken][:room]
+    if empty and desired.hold:
+        draft.note_hold()
+        return
+    for slot in empty:
+        draft.create(slot, Reason.MISSING)
+
+
+def _taken(census: Census) -> set[str | None]:
+    """A slot's address is taken until the machine before it is gone altogether, its membership included (N6)."""
+    holders = (*census.staying, *census.leaving, *census.gone)
+    return {m.slot for m in holders} | {e.slot for e in census.creating}
+
+
+def _fill_numbers(draft: Draft) -> None:
+    replicas.fill(draft, draft.census.desired.size - draft.total - draft.kept_waiting, Reason.MISSING)
+
+
+_NAMED_OR_ALIKE: Sequence[Step] = (
+    _clean_up,
+    _remove_surplus,
+    health.start_stopped,
+    _mend_in_place,
+    health.replace_sick,
+    rollout.remove_old,
+    _fill_missing,
+    rollout.create_new,
+    rollout.tell_late,
+    rollout.tell_paused,
+)
+"""Of pets, cattle and services."""
+
+_NUMBERED: Sequence[Step] = (
+    replicas.tell,
+    _adopt_others,
+    _clean_up,
+    _remove_surplus,
+    health.start_created,
+    health.stop_sick,
+    rollout.remove_old,
+    replicas.fill_as_before,
+    _fill_numbers,
+    rollout.create_new,
+    rollout.await_ready,
+    rollout.tell_late,
+    replicas.bury,
+    rollout.tell_paused,
+)
+"""Of numbered members. The dead come late, for until then nobody knows which slots are to be filled."""
+
+_REMOVED_NUMBERED: Sequence[Step] = (replicas.tell_of_left, _remove_all)
+
+
+# --- The whole of what a change does to members, where a plan has only the next steps: how many go, come and stay.
+
+MACHINE = "machine"
+CONTAINER = "container"
+
+
+def of_members(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[EffectView, ...]:
+    """Of machines, and of containers on plain Engines, when all that the planner will do is done."""
+    census = take(desired, observed, ledger)
+    what = CONTAINER if desired.numbered else MACHINE
+    coming = len(census.creating)
+    if desired.slots is None:
+        kept, surplus = _cattle(census)
+        missing = desired.size - len(kept) - coming
+    else:
+        kept, surplus = _pets(census)
+        missing = desired.size - len({m.slot for m in kept} | {e.slot for e in census.creating})
+    stays = desired.paused or rollout.is_refused(desired)
+    replaced = [m for m in kept if not (stays or is_current(desired, m))]
+    return _told(
+        (
+            _effect("create", what, max(0, missing)),
+            _effect("replace", what, len(replaced), replaced),
+            _effect("remove", what, len(surplus), surplus),
+            _effect("keep", what, len(kept) - len(replaced)),
+        )
+    )
+
+
+def _cattle(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
+    """Those that are kept or replaced, and those that are too many."""
+    extra = max(0, len(census.staying) + len(census.creating) - census.desired.size)
+    order = first_to_go(census, census.staying)
+    return order[extra:], order[:extra]
+
+
+def _pets(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
+    free = set(census.desired.slots or ())
+    kept: list[Member] = []
+    surplus: list[Member] = []
+    for member in sorted(census.staying, key=lambda m: keep_order(census.desired, m)):
+        (kept if member.slot in free else surplus).append(member)
+        free.discard(member.slot)
+    return kept, surplus
+
+
+def of_replicas(there: int, wanted: int, *, current: int) -> tuple[EffectView, ...]:
+    """The effects on the containers of a service. `current` of them have the wanted template already."""
+    both = min(there, wanted)
+    return _told(
+        (
+            _effect("create", CONTAINER, max(0, wanted - there)),
+            _effect("replace", CONTAINER, max(0, both - current)),
+            _effect("keep", CONTAINER, min(both, current)),
+            _effect("remove", CONTAINER, max(0, there - wanted)),
+        )
+    )
+
+
+def _effect(effect: str, what: str, count: int, members: Iterable[Member] = ()) -> EffectView:
+    """Containers have no disk of their own: what they keep is in volumes, which stay."""
+    if what == CONTAINER:
+        return EffectView(effect, what, count)
+    names = tuple(sorted(member.slot or member.id for member in members))
+    return EffectView(effect, what, count, effect in ("replace", "remove"), names)
+
+
+def _told(effects: Iterable[EffectView]) -> tuple[EffectView, ...]:
+    return tuple(effect for effect in effects if effect.count)
+
+
+# --- How many numbered members come and go with a plan, for those who follow the log.
+
+
+def coming(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> int:
+    """How many will be made in the row of creations that this plan begins; 0 where it begins none.
+
+    A row is made in batches (planning.pace), and is told once. `ledger` is the one before the plan.
+    """
+    begun = sum(action.kind is ActionKind.CREATE for action in plan.actions)
+    if not desired.numbered or not begun or ledger.streak or any(e.kind is ActionKind.CREATE for e in ledger.entries):
+        return 0
+    return max(begun, desired.size - sum(m.life not in ENDED for m in observed.members))
+
+
+def going(desired: Desired, plan: Plan) -> int:
+    """How many are removed by this plan. What has ended by itself is only cleaned up, and not counted."""
+    if not desired.numbered:
+        return 0
+    return sum(action.kind in REMOVALS and action.reason is not Reason.DEAD for action in plan.actions)
+
+
+# --- What a plan is asked about when it is only to be shown.
+
+
+def unhurried(desired: Desired, ledger: Ledger) -> tuple[Desired, Ledger]:
+    """The same without a pace for numbered members: all that are missing are made in one plan, and no creation waits
+    because the last one failed. Beginning slowly is how it is done, not what (semantics.md W9)."""
+    if not desired.numbered:
+        return desired, ledger
+    limits = replace(desired.limits, parallel=max(desired.limits.parallel, desired.size + desired.max_surge))
+    failures = tuple(f for f in ledger.failures if f.kind is not ActionKind.CREATE)
+    return replace(desired, limits=limits), replace(ledger, failures=failures, streak=STREAK_FULL)

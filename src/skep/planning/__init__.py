@@ -1,1 +1,0 @@
-"""What should happen: pure functions of model values. No clock, no randomness, no I/O lives here."""

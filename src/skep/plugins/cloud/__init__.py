@@ -1,0 +1,1 @@
+"""Instance plugin `cloud`: virtual machines through libcloud."""

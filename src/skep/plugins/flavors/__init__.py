@@ -1,0 +1,1 @@
+"""Flavor plugins: they configure machines, check their health and drain them."""

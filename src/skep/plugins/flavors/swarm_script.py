@@ -1,0 +1,290 @@
+"""Its properties and init script."""
+
+import ipaddress
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Literal
+
+from pydantic import Field
+
+from skep.model.errors import Fault, InvalidError, RejectedError
+from skep.model.json import RawJson
+from skep.model.spec import Allocation
+from skep.model.state import Role
+from skep.plugins.flavors.vanilla import AttachmentProperties, attachment_faults
+from skep.specs.go_json import Decode, check_types, text, without_nulls
+from skep.specs.schema import Properties, read
+
+# --- What the swarm flavor may be told, and what is wrong with it.
+
+MANAGER_COUNTS = (1, 3, 5, 7)
+"""A majority needs an odd number, and more than seven only slow the raft down (semantics.md N1)."""
+
+UNRECOGNIZED = Fault("Unrecognized node Type")
+WRONG_COUNT = Fault("Must have 1, 3, or 5 manager logical IDs")
+"""InfraKit's words for its own cases (infrakit-compat.md 4.1). Seven are taken all the same."""
+
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,127}")
+_VALUE = re.compile(r"[A-Za-z0-9._:/@+=, -]{0,255}")
+_RESERVED = ("swarm-association-id", "skep.")
+
+
+class SwarmProperties(Properties):
+    """cluster: the one to join; empty means the only one for workers, and for managers the one of their own group.
+
+    docker_restart_command: how the engine takes up new labels; empty means that it is told to reload.
+    host: the URL of a manager's engine, for a Swarm that skep did not make.
+    init_script_template_url: what makes the script, instead of our own.
+    swarm_join_ip: the logical ID that founds the Swarm, where no controller chooses it (infrakit-compat.md 4.1).
+    """
+
+    type: Literal["manager", "worker"]
+    cluster: str = ""
+    docker_restart_command: str = ""
+    engine_labels: dict[str, str] = Field(default_factory=dict)
+    attachments: dict[str, tuple[AttachmentProperties, ...]] = Field(default_factory=dict)
+    host: str = ""
+    init_script_template_url: str = ""
+    swarm_join_ip: str = ""
+
+    @property
+    def role(self) -> Role:
+        return Role(self.type)
+
+    @classmethod
+    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
+        labels = given.get("EngineLabels")
+        for name, value in (labels if isinstance(labels, Mapping) else {}).items():
+            yield from _label_faults(str(name), str(value), f"EngineLabels.{name}")
+
+
+_TYPES: Mapping[str, Decode] = {"DockerRestartCommand": text, "Type": text}
+_ZEROS = {"EngineLabels": RawJson(b'""'), "Attachments": RawJson(b"[]")}
+
+
+@lru_cache(maxsize=1024)
+def read_swarm(properties: RawJson, lenient: bool = False) -> SwarmProperties:
+    """Read once: every turn of every key asks for those of all groups. A fault of Type, and types that are wrong, have
+    InfraKit's words if read leniently."""
+    if lenient:
+        check_types(properties, "schema", _TYPES)
+        properties = without_nulls(properties, _ZEROS)
+    try:
+        return read(properties, SwarmProperties, lenient=lenient)
+    except InvalidError as error:
+        if not lenient:
+            raise
+        raise InvalidError([UNRECOGNIZED if fault.path == "Type" else fault for fault in error.faults]) from error
+
+
+def check_allocation(wanted: SwarmProperties, allocation: Allocation, lenient: bool = False) -> None:
+    """Raise InvalidError with all that is wrong between the properties and the group's allocation."""
+    attachments = attachment_faults(wanted.attachments, allocation.logical_ids, lenient)
+    faults = [*_logical_id_faults(allocation), *attachments]
+    if wanted.role is Role.MANAGER:
+        faults[:0] = _manager_faults(wanted, allocation, lenient)
+    if faults:
+        raise InvalidError(faults)
+
+
+def _manager_faults(wanted: SwarmProperties, allocation: Allocation, lenient: bool) -> Iterator[Fault]:
+    count = len(allocation.logical_ids)
+    if count not in MANAGER_COUNTS and lenient:
+        yield WRONG_COUNT
+    elif not count:
+        yield Fault("a manager keeps its address and its disk, so Allocation.LogicalIDs must name each one", "Type")
+    elif count not in MANAGER_COUNTS:
+        yield Fault(
+            f"Allocation.LogicalIDs names {count} managers, and there must be 1, 3, 5 or 7: {_why_not(count)}", "Type"
+        )
+    if wanted.swarm_join_ip and wanted.swarm_join_ip not in allocation.logical_ids:
+        yield Fault("must be one of Allocation.LogicalIDs", "SwarmJoinIP")
+
+
+def _why_not(count: int) -> str:
+    if count > max(MANAGER_COUNTS):
+        return "each one more makes every write slower"
+    return f"a majority of {count} is {count // 2 + 1}, so {count} survive the loss of no more than {count - 1} do"
+
+
+def _logical_id_faults(allocation: Allocation) -> Iterator[Fault]:
+    for logical_id in dict.fromkeys(allocation.logical_ids):
+        if not _is_plain(logical_id):
+            yield Fault(f"LogicalID {logical_id!r} may hold letters, digits, blanks and ._:/@+=,- only")
+        if allocation.logical_ids.count(logical_id) > 1:
+            yield Fault(f"LogicalID {logical_id} specified more than once")
+
+
+def _label_faults(name: str, value: str, path: str) -> Iterator[Fault]:
+    if not _NAME.fullmatch(name):
+        yield Fault("a label's name may hold letters, digits and ._/- only", path)
+    if name.startswith(_RESERVED):
+        yield Fault("this label is skep's own", path)
+    if not _is_plain(value):
+        yield Fault("a label's value may hold letters, digits, blanks and ._:/@+=,- only", path)
+
+
+def check_labels(labels: Mapping[str, str]) -> None:
+    """RejectedError for a value that the script can't hold: IDs of groups and tags come as anybody wrote them."""
+    for name, value in labels.items():
+        if not _is_plain(value):
+            raise RejectedError(
+                f"{value!r} can't become the engine's label {name}, which may hold letters, digits, blanks and "
+                "._:/@+=,- only"
+            )
+
+
+def _is_plain(value: str) -> bool:
+    """What needs no quoting in JSON, in sed and within a shell's single quotes."""
+    return _VALUE.fullmatch(value) is not None
+
+
+# --- The Init script that brings an engine into a Swarm: text from values, no I/O.
+#
+# It runs on the machine, again after a failure if need be, with nothing but a POSIX shell, grep, sed and docker's
+# client. It holds a join token: whoever stores or logs it gives the Swarm away, so it never prints one and never
+# traces.
+
+RELOAD_ENGINE = """wait_for 120 answers
+kill -HUP "$(cat /var/run/docker.pid)\""""
+"""Engines reload their labels on HUP. One that is still starting would die of it, so it has to answer first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Way:
+    """How an engine comes into the Swarm: through one of `managers` (address:port), or by founding it if none is given.
+
+    `logical_id` is advertised if it is an IP address; the engine chooses one else.
+    """
+
+    logical_id: str | None = None
+    managers: Sequence[str] = ()
+    token: str = field(default="", repr=False)
+
+
+def init_script(labels: Mapping[str, str], proof: str, restart: str, way: Way, prefix: str = "") -> str:
+    """The whole script. `proof` is the label that shows that the engine has taken up all of them."""
+    parts = [
+        _head(prefix),
+        _FUNCTIONS.replace("PROOF", shlex.quote(f'"{proof}={labels[proof]}"')),
+        _labels(labels),
+        f"reload() {{\n{_indented(restart or RELOAD_ENGINE)}\n}}\n",
+        _TAKE_UP,
+        _enter(way),
+    ]
+    return "\n".join(parts)
+
+
+def _head(prefix: str) -> str:
+    shebang = "" if prefix.startswith("#!") else "#!/bin/sh\n"
+    return shebang + (f"{prefix}\n" if prefix else "")
+
+
+def _indented(text: str) -> str:
+    """As it is written if it has several lines of its own: a here document must not be moved."""
+    return text if "<<" in text else "\n".join(f"    {line}" for line in text.splitlines())
+
+
+_FUNCTIONS = """\
+# Made by skep: gives this engine its labels, then brings it into the Swarm. Running it again does no harm.
+set -o errexit
+set -o nounset
+
+answers() {
+    docker version > /dev/null 2>&1
+}
+
+labelled() {
+    docker info --format '{{json .Labels}}' 2> /dev/null | grep -qF PROOF
+}
+
+joined() {
+    [ "$(docker info --format '{{.Swarm.LocalNodeState}}' 2> /dev/null)" = active ]
+}
+
+# wait_for SECONDS CONDITION
+wait_for() {
+    deadline=$(($(date +%s) + $1))
+    until "$2"; do
+        if [ "$(date +%s)" -ge "$deadline" ]; then
+            echo "skep: the engine was not '$2' within $1 s" >&2
+            return 1
+        fi
+        sleep 0.1 2> /dev/null || sleep 1
+    done
+}
+"""
+
+
+def _labels(labels: Mapping[str, str]) -> str:
+    names = "|".join(name.replace(".", r"\.") for name in labels)
+    entries = ", ".join(f'"{name}={value}"' for name, value in labels.items())
+    return f"labels='{entries}'\nnames='{names}'\n"
+
+
+# A JSON text has no line breaks inside its strings, so they can all be blanks for sed.
+_TAKE_UP = r"""# Other settings and labels of the file stay; labels of the same name are replaced.
+write_labels() {
+    mkdir -p /etc/docker
+    [ -s /etc/docker/daemon.json ] || echo '{}' > /etc/docker/daemon.json
+    tr '\r\n' '  ' < /etc/docker/daemon.json | sed -E \
+        -e "s~\"($names)=[^\"]*\" *(, *)?~~g" \
+        -e 's~("labels" *: *\[[^]]*[^], ]) *, *\]~\1]~' -e 'tput' -e ':put' \
+        -e "s~\"labels\" *: *\[ *\]~\"labels\": [$labels]~" -e t \
+        -e "s~\"labels\" *: *\[~\"labels\": [$labels, ~" -e t \
+        -e "s~^ *\{ *\} *\$~{\"labels\": [$labels]}~" -e t \
+        -e "s~\{~{\"labels\": [$labels], ~" > /etc/docker/daemon.json.skep
+    mv /etc/docker/daemon.json.skep /etc/docker/daemon.json
+}
+
+labelled || {
+    write_labels
+    reload
+    wait_for 120 labelled
+}
+"""
+
+
+# Arguments of programs can be read by every user of the host: the shell writes the request itself.
+_JOIN = r"""
+# join ADDRESS: through the engine's API. A docker client before 18.09 has no way there but its own command.
+join() {
+    if ! docker system dial-stdio < /dev/null > /dev/null 2>&1; then
+        docker swarm join --token "$token" ${advertise:+--advertise-addr "$advertise"} "$1"
+        return
+    fi
+    body="{\"ListenAddr\":\"0.0.0.0:2377\",\"AdvertiseAddr\":\"$advertise\",\"RemoteAddrs\":[\"$1\"],\"JoinToken\":\"$token\"}"
+    head='POST /swarm/join HTTP/1.1\r\nHost: docker\r\nConnection: close\r\nContent-Type: application/json\r\n'
+    answer=$(printf "${head}Content-Length: %s\r\n\r\n%s" "${#body}" "$body" | docker system dial-stdio)
+    case $answer in
+    'HTTP/1.1 200 '*) ;;
+    *)
+        printf '%s\n' "$answer" | sed -n 's/^{"message":"\(.*\)"}.*$/skep: the engine could not join: \1/p' >&2
+        return 1
+        ;;
+    esac
+}
+""".lstrip()
+
+
+def _enter(way: Way) -> str:
+    address = way.logical_id if way.logical_id and _is_address(way.logical_id) else ""
+    if not way.managers:
+        # It prints a join token.
+        advertise = ["--advertise-addr", address] if address else []
+        return f"joined ||\n    {shlex.join(['docker', 'swarm', 'init', *advertise])} > /dev/null\n"
+    values = f"token={shlex.quote(way.token)}\nadvertise={shlex.quote(address)}\n\n"
+    joins = [f"join {shlex.quote(manager)}" for manager in way.managers]
+    # A join that runs into its time limit goes on in the background.
+    return values + _JOIN + "\n" + " ||\n    ".join(["joined", *joins, "wait_for 60 joined"]) + "\n"
+
+
+def _is_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,127 @@
+"""Flavor `vanilla`, attachments."""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import lru_cache
+
+from pydantic import Field
+
+from skep.model.errors import Fault, InvalidError
+from skep.model.json import RawJson
+from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth
+from skep.model.spec import Allocation
+from skep.model.state import Health
+from skep.plugins.templates import FIELD, after, check_template, sample_values, script_of, template_values
+from skep.ports import Advance, DrainRequest, Fetch
+from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
+from skep.specs.schema import Properties, read
+
+# --- Attachments as flavors take them: disks and the like that outlive the machine, by logical ID or `*` for every one.
+
+EVERY = "*"
+
+
+class AttachmentProperties(Properties):
+    """Any type is accepted: the instance plugin knows which it can attach."""
+
+    id: str
+    type: str
+
+
+Attachments = Mapping[str, Sequence[AttachmentProperties]]
+
+
+def attachment_faults(attachments: Attachments, logical_ids: Sequence[str], lenient: bool = False) -> Iterator[Fault]:
+    """What is wrong with them for a group of these logical IDs (infrakit-compat.md 4.1).
+
+    `lenient`: what InfraKit has a text for is told as it does, without a path.
+    """
+    for logical_id, items in attachments.items():
+        path = f"Attachments.{logical_id}"
+        if logical_id not in (EVERY, *logical_ids):
+            yield Fault(
+                f"LogicalID {logical_id} used for an attachment but is not in group LogicalIDs", "" if lenient else path
+            )
+        for index, item in enumerate(items):
+            for name, text in (("ID", item.id), ("Type", item.type)):
+                if not text:
+                    yield Fault("must not be empty", f"{path}[{index}].{name}")
+    for id, count in Counter(item.id for items in attachments.values() for item in items if item.id).items():
+        if count > 1:
+            yield Fault(f"Attachment {id} specified more than once", "" if lenient else "Attachments")
+
+
+def attachments_of(attachments: Attachments, logical_id: str | None) -> tuple[Attachment, ...]:
+    """Those of every member, then those of this one."""
+    items = [*attachments.get(EVERY, ()), *attachments.get(logical_id or "", ())]
+    return tuple(Attachment(item.id, item.type) for item in items)
+
+
+# --- Flavor vanilla: Init, tags and attachments as written, and nothing known of what runs (infrakit-compat.md 4.2).
+
+_TYPES: Mapping[str, Decode] = {"Init": texts, "Tags": text_map}
+_ZEROS = {"Init": RawJson(b'""'), "Tags": RawJson(b'""'), "Attachments": RawJson(b"[]")}
+
+
+class VanillaProperties(Properties):
+    """`Init` are lines of a script, run after those that the spec has already; a template takes their place."""
+
+    init: tuple[str, ...] = ()
+    init_script_template_url: str = ""
+    tags: dict[str, str] = Field(default_factory=dict)
+    attachments: dict[str, tuple[AttachmentProperties, ...]] = Field(default_factory=dict)
+
+    @classmethod
+    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
+        if given.get("Init") and given.get(FIELD):
+            yield Fault("takes the place of Init: give one of them", FIELD)
+
+
+class VanillaFlavor:
+    """Every machine that there is counts as healthy, and leaves without ceremony."""
+
+    def __init__(self, fetch: Fetch | None = None, *, lenient: bool = False) -> None:
+        """`lenient`: as over InfraKit's wire, fields that are not known are ignored, and faults have its words."""
+        self._fetch = fetch
+        self._lenient = lenient
+
+    async def validate(self, properties: RawJson, allocation: Allocation) -> None:
+        wanted = _wanted(properties, self._lenient)
+        faults = list(attachment_faults(wanted.attachments, allocation.logical_ids, self._lenient))
+        if faults:
+            raise InvalidError(faults)
+        if wanted.init_script_template_url:
+            sample = sample_values(properties, allocation)
+            await check_template(self._fetch, wanted.init_script_template_url, sample)
+
+    async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
+        """Lines are joined without a shebang and without a last line break; the flavor's tags win."""
+        wanted = _wanted(properties, self._lenient)
+        init = "\n".join([*([spec.init] if spec.init else []), *wanted.init])
+        if wanted.init_script_template_url:
+            values = template_values(properties, spec, allocation)
+            init = after(spec.init, await script_of(self._fetch, wanted.init_script_template_url, values))
+        return replace(
+            spec,
+            init=init,
+            tags={**spec.tags, **wanted.tags},
+            attachments=spec.attachments + attachments_of(wanted.attachments, spec.logical_id),
+        )
+
+    async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
+        return [MemberHealth(Health.HEALTHY) for _ in instances]
+
+    async def drain(
+        self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance
+    ) -> None:
+        return None
+
+
+@lru_cache(maxsize=1024)
+def _wanted(properties: RawJson, lenient: bool) -> VanillaProperties:
+    """Read once for all machines of a group."""
+    if lenient:
+        check_types(properties, "Spec", _TYPES)
+        properties = without_nulls(properties, _ZEROS)
+    return read(properties, VanillaProperties, lenient=lenient)

@@ -1,0 +1,1 @@
+"""Instance plugin `terraform`: a machine is a Terraform resource."""

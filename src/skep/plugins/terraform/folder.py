@@ -1,0 +1,332 @@
+"""Its folder and lock."""
+
+import fcntl
+import grp
+import os
+import pwd
+import re
+import shutil
+import stat
+import tempfile
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import structlog
+
+from skep.model.errors import RefusedError, UnavailableError
+from skep.plugins.terraform.resource import Machine, decoded, init_in
+from skep.ports import Clock
+
+# --- Tells whether other users could put files into a folder whose files a program runs, such as Terraform or Vagrant.
+
+
+def writable_by_others(folder: Path) -> str:
+    """Why other users can change the folder, empty when they can't. The folders above it count, since whoever may
+    rename a folder can replace it; one that does not exist yet will be made with mode 0700."""
+    place = folder.resolve()
+    while not place.exists():
+        place = place.parent
+    for one in (place, *place.parents):
+        status = one.stat()
+        if status.st_uid not in {0, os.geteuid()}:
+            return f"{one} belongs to another user"
+        is_shared = stat.S_IMODE(status.st_mode) & stat.S_IWOTH or _is_open_to_group(status)
+        is_protected = status.st_mode & stat.S_ISVTX and one != folder.resolve()
+        if is_shared and not is_protected:
+            return f"other users may write to {one}"
+    return ""
+
+
+def _is_open_to_group(status: os.stat_result) -> bool:
+    """A group that has the user's name and no other member is the user alone, as Debian and others set users up."""
+    if not status.st_mode & stat.S_IWGRP:
+        return False
+    with suppress(KeyError):
+        group, user = grp.getgrgid(status.st_gid), pwd.getpwuid(os.geteuid())
+        return group.gr_name != user.pw_name or bool(set(group.gr_mem) - {user.pw_name})
+    return True
+
+
+# --- The folder of the plugin `terraform`: a file for each machine, the lock, and what of it Terraform would trust.
+
+log = structlog.get_logger()
+
+_SUFFIX, _GOING = ".tf.json", ".tf.json.going"
+NAME = re.compile(r"instance-[A-Za-z0-9_-]+")
+_READ = re.compile(r".*\.(tf|tofu)(\.json)?|.*\.tfvars(\.json)?|\.terraform.*|terraform\.tfstate.*|\.skep-terraform")
+"""Names of what Terraform reads: it runs what it finds there, and the plan that lies in our own folder."""
+
+_PLAN = "plan-"
+
+_BASE = "skep.tf.json"
+_BASE_TEXT = b'{"//":"Terraform plans nothing in a folder without a file, not even the removal of the last machine."}\n'
+
+LOCK_WAIT_S = 3600.0
+"""As long as an apply of another process may take."""
+LOCK_POLL_S = 0.2
+
+
+@dataclass(frozen=True, slots=True)
+class Kept:
+    """A machine of a file. `going`: it is being removed, and Terraform does not read its file any more."""
+
+    machine: Machine
+    created_s: float
+    going: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class _Known:
+    mark: tuple[int, int, int]
+    kept: Kept | None
+
+
+class TerraformFolder:
+    """Files are 0600 and appear whole or not at all; a folder that is made is 0700. Calls block, and are short."""
+
+    def __init__(self, path: Path, clock: Clock) -> None:
+        self.path = path
+        self._clock = clock
+        self._own = path / ".skep-terraform"
+        self._known: dict[str, _Known] = {}
+
+    def machines(self) -> dict[str, Kept]:
+        """By name; files that are no machines are passed over, with a warning when they change. UnavailableError."""
+        try:
+            entries = sorted(os.scandir(self.path), key=lambda entry: entry.name)
+        except FileNotFoundError:
+            entries = []
+        except OSError as error:
+            raise UnavailableError(f"could not list the machines in {self.path}: {error.strerror}") from error
+        before, self._known = self._known, {}
+        for entry in entries:
+            if _is_machine(entry.name):
+                name = entry.name.removesuffix(_GOING).removesuffix(_SUFFIX)
+                with suppress(FileNotFoundError):  # removed meanwhile
+                    self._known[entry.name] = self._current(name, Path(entry.path), before.get(entry.name))
+        found = [(file, known.kept) for file, known in self._known.items() if known.kept is not None]
+        return {kept.machine.name: kept for _, kept in sorted(found, key=lambda item: not item[1].going)}
+
+    def find(self, name: str) -> Kept | None:
+        """One machine, as its file says now."""
+        for suffix in (_SUFFIX, _GOING):
+            file = f"{name}{suffix}"
+            with suppress(FileNotFoundError):
+                known = self._known[file] = self._current(name, self.path / file, self._known.get(file))
+                if known.kept is not None:
+                    return known.kept
+        return None
+
+    def _current(self, name: str, file: Path, known: _Known | None) -> _Known:
+        status = file.lstat()
+        mark = status.st_ino, status.st_size, status.st_mtime_ns
+        if known is not None and known.mark == mark:
+            return known
+        try:
+            if not stat.S_ISREG(status.st_mode):
+                raise ValueError("it is no plain file")
+            machine = decoded(name, file.read_bytes())
+        except (ValueError, PermissionError) as error:
+            log.warning("a file is no machine", file=str(file), error=str(error))
+            return _Known(mark, None)
+        return _Known(mark, Kept(machine, status.st_mtime, file.name.endswith(_GOING)))
+
+    def init_of(self, name: str) -> str:
+        """What a machine is told to run; empty where nobody knows."""
+        kept = self.find(name)
+        if kept is None:
+            return ""
+        with suppress(FileNotFoundError):
+            return init_in(kept.machine, (self.path / f"{name}{_GOING if kept.going else _SUFFIX}").read_bytes())
+        return ""
+
+    def write(self, name: str, text: bytes) -> None:
+        """The file of a machine that shall be."""
+        self._write(f"{name}{_SUFFIX}", text)
+        (self.path / f"{name}{_GOING}").unlink(missing_ok=True)
+
+    def _write(self, name: str, text: bytes) -> None:
+        self._made(self.path)
+        fresh = self.path / f".{name}.new"
+        fresh.unlink(missing_ok=True)
+        try:
+            descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+            with os.fdopen(descriptor, "wb") as file:
+                file.write(text)
+            fresh.replace(self.path / name)
+        finally:
+            fresh.unlink(missing_ok=True)  # where the disk is full
+
+    def set_going(self, name: str) -> None:
+        """Take the file out of Terraform's sight and keep it until the machine is gone."""
+        with suppress(FileNotFoundError):
+            (self.path / f"{name}{_SUFFIX}").replace(self.path / f"{name}{_GOING}")
+
+    def forget(self, name: str) -> None:
+        """The machine is not there any more."""
+        for suffix in (_SUFFIX, _GOING):
+            (self.path / f"{name}{suffix}").unlink(missing_ok=True)
+
+    @staticmethod
+    def file_of(name: str) -> str:
+        """How Terraform calls the file in what it tells."""
+        return f"{name}{_SUFFIX}"
+
+    def make_ready(self) -> None:
+        """So that Terraform can plan in it; RefusedError as `check_owners`."""
+        self.check_owners()
+        if not (self.path / _BASE).exists():
+            self._write(_BASE, _BASE_TEXT)
+
+    def check_owners(self) -> None:
+        """RefusedError where another user has put, or could put, files there that Terraform would run."""
+        if why := writable_by_others(self.path):
+            raise RefusedError(
+                f"{why}, and Terraform would run what they put into {self.path}: choose a folder of your own with "
+                "--dir, or take the right to write from others with chmod go-w"
+            )
+        if strange := names_of_others(entry for entry in os.scandir(self.path) if _READ.fullmatch(entry.name)):
+            raise RefusedError(
+                f"{self.path} holds files of another user, which Terraform would run: {', '.join(strange)}; "
+                "choose a folder of your own with --dir"
+            )
+
+    @asynccontextmanager
+    async def locked(self) -> AsyncIterator[int]:
+        """The descriptor of a lock that one process holds at a time, with the programs that inherit it.
+
+        What processes that were killed left is removed: with the lock, nobody is at work on it.
+        """
+        self._made(self.path)
+        self.check_owners()
+        async with self._alone() as descriptor:
+            self._clear()
+            yield descriptor
+
+    @asynccontextmanager
+    async def _alone(self) -> AsyncIterator[int]:
+        self._made(self._own)
+        descriptor = os.open(self._own / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        try:
+            await self._wait_for(descriptor)
+            yield descriptor
+        finally:
+            os.close(descriptor)
+
+    async def _wait_for(self, descriptor: int) -> None:
+        end_s = self._clock.monotonic_s() + LOCK_WAIT_S
+        while not _taken(descriptor):
+            if self._clock.monotonic_s() >= end_s:
+                raise UnavailableError(
+                    f"another process has worked in {self.path} for {LOCK_WAIT_S:g} s; see who has "
+                    f"{self._own / 'lock'} open"
+                )
+            await self._clock.sleep(LOCK_POLL_S)
+
+    async def take_along(self, before: Path) -> None:
+        """Move this user's machines, state and configuration here from the folder that was the default before.
+
+        Does nothing where this folder has machines, or the other one has none of this user. An apply that
+        still runs there is waited for. Files appear here all at once; only then are they removed there.
+        RefusedError if this folder holds other files: without the move, all machines would be made again.
+        """
+        if _has_machines(self.path) or not _has_machines(before):
+            return
+        if self.path.is_dir() and any(self.path.iterdir()):
+            raise RefusedError(
+                f"the machines in {before} can't move to {self.path}, which is not empty: move its files away for one "
+                f"start, or leave the machines behind with --dir {self.path}"
+            )
+        fresh = self.path.with_name(f".{self.path.name}.new")
+        async with TerraformFolder(before, self._clock)._alone():
+            entries = [entry for entry in os.scandir(before) if _is_ours(entry) and entry.name != self._own.name]
+            try:
+                shutil.rmtree(fresh, ignore_errors=True)
+                self._made(fresh)
+                for entry in entries:
+                    _copy(Path(entry.path), fresh / entry.name)
+                fresh.rename(self.path)
+            except OSError as error:
+                shutil.rmtree(fresh, ignore_errors=True)
+                raise UnavailableError(f"could not move machines from {before} to {self.path}: {error}") from error
+            for entry in entries:
+                _remove(Path(entry.path))
+        shutil.rmtree(before / self._own.name, ignore_errors=True)
+        log.info("moved Terraform's files to a folder of their own", before=str(before), now=str(self.path))
+
+    def _clear(self) -> None:
+        """Plans: they hold what machines are given."""
+        for plan in self._own.glob(f"{_PLAN}*"):
+            shutil.rmtree(plan, ignore_errors=True)
+
+    @contextmanager
+    def plan_file(self) -> Iterator[Path]:
+        """Where a plan goes, for as long as it is needed: it holds what machines are given."""
+        self._made(self._own)
+        folder = tempfile.mkdtemp(prefix=_PLAN, dir=self._own)
+        try:
+            yield Path(folder) / "plan"
+        finally:
+            shutil.rmtree(folder, ignore_errors=True)
+
+    def _made(self, folder: Path) -> None:
+        try:
+            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        except OSError as error:
+            raise UnavailableError(f"could not make the folder {folder}: {error.strerror}") from error
+
+
+def names_of_others(entries: Iterable[os.DirEntry[str]]) -> list[str]:
+    """Of what neither root nor we own. What is gone since it was listed, such as Terraform's own lock, is nobody's."""
+    trusted = {0, os.geteuid()}
+    strange = []
+    for entry in entries:
+        with suppress(FileNotFoundError):
+            if entry.stat(follow_symlinks=False).st_uid not in trusted:
+                strange.append(entry.name)
+    return sorted(strange)
+
+
+def _has_machines(folder: Path) -> bool:
+    """Whether files of machines lie there that this user owns."""
+    with suppress(OSError):
+        return any(_is_machine(entry.name) and _is_ours(entry) for entry in os.scandir(folder))
+    return False
+
+
+def _is_machine(file: str) -> bool:
+    name = file.removesuffix(_GOING).removesuffix(_SUFFIX)
+    return file != name and NAME.fullmatch(name) is not None
+
+
+def _is_ours(entry: os.DirEntry[str]) -> bool:
+    """Whether Terraform or this plugin reads it, and this user made it."""
+    with suppress(FileNotFoundError):
+        is_read = _READ.fullmatch(entry.name) or _is_machine(entry.name)
+        return bool(is_read) and entry.stat(follow_symlinks=False).st_uid == os.geteuid()
+    return False
+
+
+def _copy(source: Path, target: Path) -> None:
+    """With its times: the age of a machine is that of its file."""
+    if source.is_dir() and not source.is_symlink():
+        shutil.copytree(source, target, symlinks=True)
+    else:
+        shutil.copy2(source, target, follow_symlinks=False)
+
+
+def _remove(path: Path) -> None:
+    if path.is_dir() and not path.is_symlink():
+        shutil.rmtree(path, ignore_errors=True)
+    else:
+        path.unlink(missing_ok=True)
+
+
+def _taken(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True

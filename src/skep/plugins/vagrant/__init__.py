@@ -1,0 +1,1 @@
+"""Instance plugin `vagrant`: a machine is a Vagrant machine."""

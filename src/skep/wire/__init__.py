@@ -1,1 +1,0 @@
-"""InfraKit's protocol: bytes to values and back, no I/O."""
