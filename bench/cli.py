@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
+from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 
 from skep.api.app import create_api
 from skep.api.server import ApiServer

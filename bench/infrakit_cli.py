@@ -16,7 +16,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.cli.infrakit.plugin_double import implements, served
+from tests.infrakit.cli.plugin_double import implements, served
 
 from bench.cli import RATIO_MAX, ROUNDS
 

@@ -20,8 +20,8 @@ LONGEST_FIRST = (
     "tests/contract/test_instance_plugin.py",
     "tests/e2e/test_infrakit_document.py",
     "tests/plugins/test_instance_docker.py",
-    "tests/programs/test_manager_swarm.py",
-    "tests/adapters/test_docker_engine.py",
+    "tests/infrakit/programs/test_manager_swarm.py",
+    "tests/docker/test_engine.py",
     "tests/e2e/test_image.py",
 )
 """A long group that is begun when the other workers have ended is waited for."""

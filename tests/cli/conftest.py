@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
+from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
+from tests.api.running import Running, running
 from tests.cli.shell import Shell
-from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.server.running import Running, running
 
 
 @pytest.fixture(autouse=True)
-def _utc(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
+def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
     for name in ("SKEP_SOCKET", "SKEP_STATE_DIR", "SKEP_CONFIG", "SKEP_DEBUG"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("NO_COLOR", "")  # set, so that it is as before afterwards, whatever --no-color makes of it

@@ -7,9 +7,9 @@ import pytest
 
 from skep.cli.status import state_of
 from skep.model.views import ClusterView, EngineView
+from tests.api.bodies import as_json
+from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, check_golden
-from tests.server.bodies import as_json
-from tests.server.front_double import FrontDouble
 
 A = EngineView("a", "ssh://host-a", "engine", "answering", "host-a", "29.1.0", "1.52", "Debian GNU/Linux 12")
 B = replace(A, name="b", endpoint="tcp://host-b:2376", hostname="host-b", version="28.0.4", api_version="1.48")

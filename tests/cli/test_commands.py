@@ -12,8 +12,8 @@ from skep.model.errors import NotReadyError, RefusedError
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import KeyView, MemberView
+from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 from tests.cli.shell import Shell, check_golden
-from tests.server.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
 
 MANAGERS = replace(
     GROUP,

@@ -5,8 +5,8 @@ import subprocess
 import pytest
 
 from skep.model.views import ClusterView
+from tests.api.front_double import FrontDouble
 from tests.cli.shell import PROGRAM, Shell
-from tests.server.front_double import FrontDouble
 
 TRIES_MAX = 20
 

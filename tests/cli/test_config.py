@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from skep.settings import SETTINGS
+from tests.api.running import Running
 from tests.cli.shell import Shell
-from tests.server.running import Running
 
 SPEC = '{"Name": "web", "Image": "skep/web:1", "Count": 3}'
 

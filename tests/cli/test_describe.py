@@ -21,10 +21,10 @@ from skep.model.views import KeyView
 from skep.planner.conditions import conditions
 from skep.planner.planner import plan
 from skep.store.documents import Pause, SpecDocument
+from tests.api.bodies import as_json
 from tests.cli.shell import check_golden
-from tests.control.lab import WEB, Lab, document_of
-from tests.planning.notation import ledger
-from tests.server.bodies import as_json
+from tests.controller.lab import WEB, Lab, document_of
+from tests.planner.notation import ledger
 from tests.sim.loop import run
 
 WALL_S = 1_795_329_000.0
@@ -34,7 +34,7 @@ COLUMNS = 80
 
 @dataclass
 class Scene:
-    """A workload in trouble. `books` is of the notation of tests/planning, with times from the moment of asking."""
+    """A workload in trouble. `books` is of the notation of tests/planner, with times from the moment of asking."""
 
     spec: WorkloadSpec = WEB
     engines: tuple[str, ...] = ("alpha", "beta")

@@ -10,8 +10,8 @@ import pytest
 
 from skep.cli.apply import read_files
 from skep.cli.output import Failure
-from tests.adapters.somebody_else import as_somebody_else
 from tests.cli.shell import PROGRAM, Shell
+from tests.other_user import as_somebody_else
 
 
 def test_a_folder_gives_its_specs_in_order_and_nothing_below_it(tmp_path: Path) -> None:

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from skep.model.state import Event
+from tests.api.front_double import FrontDouble
 from tests.cli.shell import Shell, check_golden
-from tests.server.front_double import FrontDouble
 
 LOG = [
     Event(1, 1_795_329_000.0, "workload/web", "Missing", "create service web with 5 replicas"),

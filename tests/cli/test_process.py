@@ -19,9 +19,9 @@ from ruamel.yaml import YAML
 from skep.cli.client import SOCKET_NAME, state_dir
 from skep.model.state import Event
 from skep.settings import SETTINGS, load
+from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
+from tests.api.running import Running
 from tests.cli.shell import PROGRAM, Shell
-from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.server.running import Running
 
 START = """
 import sys

@@ -15,8 +15,8 @@ from skep.cli.commands import COMMANDS, Command, Parameter
 from skep.cli.main import run
 from skep.model.spec import Key
 from skep.model.state import Event
-from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.server.running import Running
+from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
+from tests.api.running import Running
 
 QUICK = [row for row in COMMANDS if not row.settings]
 WORDS = (

@@ -11,9 +11,9 @@ from skep.cli.apply import typed
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind
 from skep.model.views import ChangeView
+from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
+from tests.api.running import Running, running
 from tests.cli.shell import Shell
-from tests.server.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.server.running import Running, running
 
 MANAGERS = replace(GROUP, key="group/managers", name="managers", role="manager")
 

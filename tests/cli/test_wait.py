@@ -18,10 +18,10 @@ from skep.cli.wait import Goal, judge, rival, wait
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
+from tests.api.bodies import as_json
+from tests.api.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
+from tests.api.running import Running, running
 from tests.cli.shell import Shell
-from tests.server.bodies import as_json
-from tests.server.front_double import GROUP, PAUSED, WORKLOAD, FrontDouble
-from tests.server.running import Running, running
 
 DONE = replace(
     WORKLOAD,

@@ -21,7 +21,7 @@ from skep.model.spec import Device, Gpus, HealthCheck, Mount, Port, Resources, W
 from skep.model.state import Limits, Member, Phase, Record
 from skep.planner.container_spec import is_like, render
 from skep.store.memory import MemoryStore
-from tests.control.lab import creation, document_of
+from tests.controller.lab import creation, document_of
 from tests.engines.host import HostEngine
 from tests.sim.controller import PlainSecrets
 

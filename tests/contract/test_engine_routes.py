@@ -14,9 +14,9 @@ from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.docker.routes import Access
 from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
-from tests.adapters.docker_settings import write_context
 from tests.contract import engine_containers, engine_local
 from tests.contract.engine_bed import Bed, Check
+from tests.docker.docker_settings import write_context
 from tests.engines.certificates import Authority
 from tests.engines.host import HostEngine, host_engine
 from tests.engines.sshd import Sshd, sshd

@@ -16,8 +16,8 @@ from skep.infrakit.rpc_client import DEADLINES, Deadline
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec
-from tests.adapters.plugin_double import PluginDouble, RawAnswerError, RefusalError, implements, listening
 from tests.conditions import until
+from tests.infrakit.foreign_plugin import PluginDouble, RawAnswerError, RefusalError, implements, listening
 
 INSTANCE = {"Plugin.Implements": implements("Instance")}
 GROUP_DEFAULT = Path(sys.executable).parent / "infrakit-group-default"

@@ -8,8 +8,8 @@ from skep.clock import SystemClock
 from skep.infrakit.manager import Manager
 from skep.infrakit.manager_state import FileGroupStore, FileLeadership
 from skep.model.errors import RejectedError
-from tests.control.manager_site import POLL_S, Site
 from tests.fakes.groups import FakeGroups, FakeGroupStore, group
+from tests.infrakit.manager_site import POLL_S, Site
 from tests.sim.loop import run
 
 

@@ -19,8 +19,8 @@ from skep.api.server import listen_unix
 from skep.infrakit.rpc_server import flavor_methods, instance_methods, rpc_app
 from skep.model.errors import RefusedError
 from skep.plugins.flavors.vanilla import VanillaFlavor
-from tests.server.plugin_doubles import InstancesDouble
-from tests.server.plugin_running import DEADLINE_S, NAME, plugin_running
+from tests.infrakit.plugin_doubles import InstancesDouble
+from tests.infrakit.plugin_running import DEADLINE_S, NAME, plugin_running
 
 TOKEN = "SWMTKN-1-secret"
 

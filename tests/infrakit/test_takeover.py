@@ -7,9 +7,9 @@ import pytest
 
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup
+from tests.controller.test_machine_identity import CATTLE, DATA
 from tests.fakes.foreign import tagged
 from tests.infrakit.site import Site, simulated
-from tests.planning.test_confighash import CATTLE, DATA
 
 NUMBERS = """{"ID":"g1","Properties":{"Instance":{"Plugin":"instance-file",
  "Properties":{"n":1e6,"big":12345678901234567890,"html":"<&>"}},

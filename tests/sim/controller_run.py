@@ -14,8 +14,8 @@ from tests.fakes.instances import Machine
 from tests.fakes.kernel import Faults
 from tests.sim.arrival import in_short, wrong_in
 from tests.sim.controller import managers, simulation, workers, workload
-from tests.sim.harm import change_by_hand, may_vanish
 from tests.sim.keeper import Keeper, run_kept
+from tests.sim.outside_changes import change_by_hand, may_vanish
 from tests.sim.scenario import ADDRESSES, BAD_IMAGE, IMAGES, Document, Wishes, drawn_faults, size_of, surge_of
 
 MEMORY_S = 150.0

@@ -13,8 +13,8 @@ from skep.planner.members import LASTING_MAX_S
 from skep.specs.parse import SourceFile
 from skep.store.documents import RECORD_BYTES_MAX
 from tests.sim.controller import Life, Simulation, texts
-from tests.sim.harm import is_coincidence
 from tests.sim.loop import run
+from tests.sim.outside_changes import is_coincidence
 from tests.sim.scenario import Document
 
 T = TypeVar("T")

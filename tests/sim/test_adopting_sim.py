@@ -6,7 +6,7 @@ from skep.model.state import AdoptedContainers
 from skep.model.views import ApplyOptions
 from skep.specs.parse import SourceFile
 from skep.store.documents import adopted_path, decode
-from tests.control.values import WEB
+from tests.controller.values import WEB
 from tests.sim.container_run import farm
 from tests.sim.container_watch import ContainerWatch
 from tests.sim.controller import Simulation, texts, workload

@@ -3,7 +3,7 @@
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
 from skep.store.documents import cluster_path, record_path
-from tests.control.values import WEB, WORKERS
+from tests.controller.values import WEB, WORKERS
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
 from tests.sim.test_controller import quickstart, simulated

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.planning.rows import wrong_rows
+from tests.planner.rows import wrong_rows
 from tests.sim.mutants import OF_GROUPS, LostSnippetError, Mutant, forget, planner_of
 from tests.sim.mutants_of_containers import OF_CONTAINERS
 from tests.sim.planner_containers_run import run_containers

@@ -8,10 +8,10 @@ from skep.cli.tables import state_of
 from skep.model.errors import SpecRefusedError
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind
+from tests.api.bodies import as_json
 from tests.fakes import services
 from tests.fakes.services import Orchestrator
 from tests.fakes.tasks import with_defaults
-from tests.server.bodies import as_json
 from tests.sim.controller import managers, simulation, workload
 from tests.sim.loop import run
 

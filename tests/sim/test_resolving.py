@@ -9,8 +9,8 @@ from skep.model.engine import Image
 from skep.model.state import Record
 from skep.model.views import ApplyOptions
 from skep.specs.parse import SourceFile
-from tests.control.lab import WEB as WEB_OF
-from tests.control.lab import document_of
+from tests.controller.lab import WEB as WEB_OF
+from tests.controller.lab import document_of
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import Behaviour
 from tests.sim.container_run import farm

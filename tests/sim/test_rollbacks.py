@@ -21,7 +21,7 @@ from tests.sim.container_run import farm
 from tests.sim.container_watch import Fewest, FewestAvailable, running
 from tests.sim.loop import run
 from tests.sim.seeds import batches
-from tests.sim.test_containers_rolls import BAD, hold
+from tests.sim.test_container_rollouts import BAD, hold
 
 SEEDS = 60
 BATCH = 12

@@ -7,9 +7,9 @@ import pytest
 from skep.cli.tables import state_of
 from skep.model.state import ConditionType
 from skep.model.views import KeyView
+from tests.api.bodies import as_json
 from tests.fakes.services import Orchestrator
 from tests.fakes.swarm import SimNode, SimSwarm
-from tests.server.bodies import as_json
 from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run

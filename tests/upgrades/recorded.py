@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from tests.adapters.wire_server import say
+from tests.fakes.http_server import say
 
 Object = Mapping[str, Any]
 
@@ -21,7 +21,7 @@ class Recorded:
     acts: list[str] = field(default_factory=list)
 
     async def answer(self, head: str, writer: asyncio.StreamWriter) -> None:
-        """As tests.adapters.wire_server.Answer."""
+        """As tests.fakes.http_server.Answer."""
         method, target, _ = head.splitlines()[0].split()
         url = urlsplit(target)
         path = url.path.removeprefix("/").partition("/")[2]

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import apsw
 
-from tests.adapters.wire_server import serving
 from tests.conditions import until
 from tests.e2e.machine import ask
+from tests.fakes.http_server import serving
 from tests.upgrades.recorded import Recorded
 
 SKEP = Path(sys.executable).parent / "skep"
