@@ -7,7 +7,7 @@ import pytest
 
 from skep.cli.client import socket_path, state_dir
 from skep.cli.commands import seconds
-from skep.cli.output import Failure, Table, age, localised, spoken
+from skep.cli.output import Failure, ServerErrors, Table, age, localised
 from skep.cli.tables import ADVICE, TROUBLES
 from skep.model.errors import RefusedError, UnavailableError
 from skep.settings import load
@@ -138,12 +138,12 @@ def test_advice_is_for_states_that_there_are() -> None:
 
 
 def test_what_the_server_raises_on_purpose_is_told_also_out_of_a_group() -> None:
-    with pytest.raises(Failure, match=r"^one\ntwo$"), spoken():
+    with pytest.raises(Failure, match=r"^one\ntwo$"), ServerErrors():
         raise ExceptionGroup("several", [RefusedError("one"), ExceptionGroup("", [UnavailableError("two")])])
 
 
 def test_a_bug_stays_a_bug() -> None:
-    with pytest.raises(ZeroDivisionError), spoken():
+    with pytest.raises(ZeroDivisionError), ServerErrors():
         raise ZeroDivisionError
-    with pytest.raises(ExceptionGroup), spoken():
+    with pytest.raises(ExceptionGroup), ServerErrors():
         raise ExceptionGroup("several", [RefusedError("one"), ZeroDivisionError()])

@@ -100,7 +100,7 @@ OF_GROUPS = (
     ),
     Mutant("nothing is ever filled", "planner", "    _fill_missing,\n", ""),
     Mutant(
-        "surplus stays", "planner", "    _remove_surplus,\n    remedy.start_stopped,\n", "    remedy.start_stopped,\n"
+        "surplus stays", "planner", "    _remove_surplus,\n    health.start_stopped,\n", "    health.start_stopped,\n"
     ),
     Mutant(
         "pets are filled although their slot is taken",
@@ -108,7 +108,12 @@ OF_GROUPS = (
         "(*census.staying, *census.leaving, *census.gone)",
         "()",
     ),
-    Mutant("creations in flight are forgotten per slot", "planner", "| {e.slot for e in census.creating}", "| set()"),
+    Mutant(
+        "creations in flight are forgotten per slot",
+        "planner",
+        "holders} | {e.slot for e in census.creating}",
+        "holders}",
+    ),
     Mutant(
         "members are taken in the order in which they were listed",
         "members",
@@ -185,7 +190,7 @@ OF_GROUPS = (
         "if False:",
     ),
     # starts and remedies
-    Mutant("nothing is started", "planner", "    remedy.start_stopped,\n", ""),
+    Mutant("nothing is started", "planner", "    health.start_stopped,\n", ""),
     Mutant(
         "a hopeless start is tried for ever", "health", "failure.count >= census.desired.limits.start_attempts", "False"
     ),
@@ -196,7 +201,7 @@ OF_GROUPS = (
         "return failure",
     ),
     Mutant("surplus is started first", "health", "return member.id in draft.unwanted and", "return False and"),
-    Mutant("the sick are never replaced", "planner", "    remedy.replace_sick,\n", ""),
+    Mutant("the sick are never replaced", "planner", "    health.replace_sick,\n", ""),
     Mutant("the sick are replaced at once", "health", "member.sick_s >= _patience_s(desired, member)", "True"),
     Mutant(
         "all sick are replaced together",

@@ -123,7 +123,7 @@ OF_CONTAINERS = (
     _numbered(
         "what serves goes for an image that can't be had",
         "rollout",
-        "if not (member.healthy and slots.is_untried(draft)) and may_leave",
+        "if not (member.healthy and replicas.is_untried(draft)) and may_leave",
         "if may_leave",
     ),
     # slots
@@ -158,9 +158,9 @@ OF_CONTAINERS = (
     _numbered("a crash loop is not told", "replicas", "elif failure.count >= CRASH_LOOP_ENDS:", "elif False:"),
     _numbered("a partition is not told", "replicas", "    if census.observed.partitioned:\n", "    if False:\n"),
     _numbered("silent sources are not told", "replicas", "    if census.observed.silent:\n", "    if False:\n"),
-    _numbered("a removal waits without a reason", "planner", "(slots.tell_of_left, _remove_all)", "(_remove_all,)"),
+    _numbered("a removal waits without a reason", "planner", "(replicas.tell_of_left, _remove_all)", "(_remove_all,)"),
     # the dead
-    _numbered("the dead are never buried", "planner", "    slots.bury,\n", ""),
+    _numbered("the dead are never buried", "planner", "    replicas.bury,\n", ""),
     _numbered("the dead are buried while their slot is filled", "replicas", "if member.slot in coming:", "if False:"),
     _numbered("no logs are kept", "replicas", "if not is_last or member.slot not in used:", "if True:"),
     _numbered(
@@ -182,7 +182,7 @@ OF_CONTAINERS = (
         "ENDED = frozenset({Life.GONE})",
     ),
     # remedies
-    _numbered("what was only created is left", "planner", "    remedy.start_created,\n", ""),
+    _numbered("what was only created is left", "planner", "    health.start_created,\n", ""),
     _numbered(
         "a start that was refused is tried for ever", "health", "elif census.start_was_refused(member):", "elif False:"
     ),
@@ -192,7 +192,7 @@ OF_CONTAINERS = (
         "        if not is_current(census.desired, member) and member.id not in draft.awaited:\n",
         "        if False:\n",
     ),
-    _numbered("the unhealthy serve on", "planner", "    remedy.stop_sick,\n", ""),
+    _numbered("the unhealthy serve on", "planner", "    health.stop_sick,\n", ""),
     _numbered(
         "what only starts is stopped",
         "health",
@@ -274,7 +274,9 @@ OF_CONTAINERS = (
         "if False:",
     ),
     # the settled template
-    _numbered("what ends in a roll that never gets well is lost to it", "planner", "    slots.fill_as_before,\n", ""),
+    _numbered(
+        "what ends in a roll that never gets well is lost to it", "planner", "    replicas.fill_as_before,\n", ""
+    ),
     _numbered("what is available is not enough to go on", "members", " or _is_proven(census):", ":"),
     _numbered(
         "more are made as before than must serve",
