@@ -1,5 +1,5 @@
-# The cluster state manager beside a Swarm's manager (docs/image.md): replace 203.0.113.13:3376 with your manager's
-# address, and build the image as the user who owns the keys in /etc/docker.
+# Runs the Swarm cluster state manager (docs/production.md). Replace 203.0.113.13:3376 with your manager's address.
+# Build the image with `scripts/image --uid UID`, where UID owns the keys in /etc/docker.
 services:
   swarm-cluster-state-manager:
     image: skep/swarm-cluster-state-manager

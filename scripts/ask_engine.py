@@ -1,7 +1,7 @@
 """Ask a Docker Engine on a unix socket: ask_engine.py SOCKET PATH FIELD prints that field of the JSON answer.
 
-Standard library only, for it runs before anything is installed. Exits 3 when this user may not open the socket, 1 when
-nobody answers.
+Uses only the standard library, because it runs before installation. Exits 3 if permission is denied, and 1 if
+the engine is unreachable.
 """
 
 import http.client

@@ -1,6 +1,6 @@
 """Read `skep workload describe NAME -o json` from standard input and get every endpoint in it once over HTTP.
 
-Prints how many answer; exits 1 when one does not within the deadline, or when there is none.
+Prints how many respond. Exits 1 if any endpoint times out, or if there are no endpoints.
 """
 
 import http.client
@@ -27,7 +27,7 @@ def answers(url: str, deadline_s: float) -> bool:
 
 
 def main() -> int:
-    """Ask them all, each with what is left of the time."""
+    """Check all endpoints within one shared deadline."""
     view = json.load(sys.stdin)
     urls = [endpoint if "://" in endpoint else f"http://{endpoint}" for endpoint in view["endpoints"]]
     deadline_s = time.monotonic() + DEADLINE_S

@@ -1,14 +1,14 @@
 # shellcheck shell=bash
-# Which Docker Engine this host's machines are made on, and skep's own one where there is no other. Sourced after lib.sh.
+# Finds the local Docker Engine, or starts a private one for skep. Source this after lib.sh.
 
 if [[ -z ${SKEP_STATE_DIR-} ]]; then
   if ((EUID == 0)); then SKEP_STATE_DIR=/var/lib/skep; else SKEP_STATE_DIR=${XDG_STATE_HOME:-$HOME/.local/state}/skep; fi
 fi
 export SKEP_STATE_DIR
-# Beside the state directory, so that who deletes that loses no machine. An Engine that is inside stays there.
+# Engine data lives beside the state directory, so machines survive its deletion. Older installs keep it inside.
 own=$SKEP_STATE_DIR-engine
 if [[ -d $SKEP_STATE_DIR/engine ]]; then own=$SKEP_STATE_DIR/engine; fi
-# Users' PATH lacks the folders of the administrator, where dockerd, ip and iptables are.
+# dockerd, ip and iptables are in sbin, which a normal user's PATH lacks.
 PATH=$PATH:/usr/sbin:/sbin
 own_host=unix://$own/docker.sock
 python=$(find_python)
@@ -21,7 +21,7 @@ alive() {
   [[ -f $1 ]] && pid=$(<"$1") && [[ -n $pid && -r /proc/$pid/cmdline ]] && tr '\0' ' ' <"/proc/$pid/cmdline" | grep -qF -- "$2"
 }
 
-# stop PIDFILE WORD SECONDS: end the process and wait; one that doesn't listen is killed.
+# stop PIDFILE WORD SECONDS: sends SIGTERM and waits; sends SIGKILL after the timeout.
 stop() {
   local pid
   if alive "$1" "$2"; then
@@ -47,14 +47,14 @@ stop_server_without_log() {
 ask_engine() { "$python" scripts/ask_engine.py "${1#unix://}" /info "$2"; }
 answers() { [[ -n $(ask_engine "$1" ID) ]]; }
 
-# What the user's own docker command would talk to, without DOCKER_HOST.
+# Prints the endpoint of the current Docker context, or the default socket.
 usual_host() {
   local host=
   if has docker; then host=$(docker context inspect --format '{{.Endpoints.docker.Host}}' 2>/dev/null || true); fi
   echo "${host:-unix:///var/run/docker.sock}"
 }
 
-# The Engine that was chosen by hand, or by an earlier scripts/up; empty when neither was.
+# Prints the endpoint from DOCKER_HOST or from an earlier scripts/up, if any.
 chosen_host() {
   if [[ -n ${DOCKER_HOST-} ]]; then
     echo "$DOCKER_HOST"
@@ -67,12 +67,12 @@ chosen_host() {
 
 refuse_remote() {
   [[ $1 == unix://* ]] ||
-    die "The Docker Engine at $1 is not on this host, and machines can only be made on one that is: unset DOCKER_HOST or choose another docker context."
+    die "The Docker Engine at $1 is not on this host. Machines need a local engine: unset DOCKER_HOST or switch the Docker context."
 }
 
 refuse_desktop() {
   [[ $(ask_engine "$1" OperatingSystem) != "Docker Desktop" ]] ||
-    die "The Docker Engine at $1 is Docker Desktop, in which machines can't be made: run this on a Linux host with a Docker Engine of its own."
+    die "The Docker Engine at $1 is Docker Desktop, which cannot run machines. Use a Linux host with Docker Engine."
 }
 
 # --- skep's own Engine ------------------------------------------------------------------------------------------
@@ -80,7 +80,7 @@ refuse_desktop() {
 bridges=(docker0 docker_gwbridge)
 bridge_exists() { ip link show dev "$1" >/dev/null 2>&1; }
 
-# What the host had before, so that scripts/down can tell what this Engine brought.
+# Records the host's network state, so that scripts/down can restore it.
 note_network() {
   local bridge
   for bridge in "${bridges[@]}"; do
@@ -98,11 +98,11 @@ other_engine_runs() {
   return 1
 }
 
-# Give back what dockerd leaves behind when it ends: bridges, and the policy that cuts forwarded traffic off.
+# Removes the bridges that dockerd created, and restores the FORWARD policy.
 give_back_network() {
   local bridge
   if other_engine_runs; then
-    say "Another Docker Engine runs on this host: its bridges stay."
+    say "Keeping the network bridges, because another Docker Engine is running."
     return
   fi
   while read -r bridge; do
@@ -114,18 +114,18 @@ give_back_network() {
 start_own_engine() {
   ((EUID == 0)) || die "Only root can start a Docker Engine: run this as root, or start Docker and run it again."
   if alive "$own/pid" "$own" && answers "$own_host"; then return; fi
-  ((${#own} + 12 <= 107)) || die "The path of $own/docker.sock is longer than the 107 bytes of a socket: choose a shorter SKEP_STATE_DIR."
+  ((${#own} + 12 <= 107)) || die "The socket path $own/docker.sock exceeds 107 bytes. Choose a shorter SKEP_STATE_DIR."
   mkdir -p "$own"
   chmod 700 "$own"
   if [[ ! -f $own/bridges ]]; then note_network; fi
   rm -f "$own/pid"
-  say "Starting a Docker Engine of skep's own in $own"
-  # After a kill, the first one may find its containerd half dead, and ends; the second starts a new one.
+  say "Starting a private Docker Engine in $own"
+  # Try twice: after a kill, the first dockerd may exit because of a stale containerd.
   launch_own_engine || launch_own_engine || { tail -n 5 "$own/log" >&2; die "dockerd did not start; its log is $own/log."; }
 }
 
 launch_own_engine() {
-  # Others have to read what is in images, whatever this script's own umask is.
+  # Files in images must be world-readable, regardless of this script's umask.
   (
     umask 022
     exec setsid nohup dockerd --data-root "$own/data" --exec-root "$own/exec" --pidfile "$own/pid" \
@@ -136,20 +136,20 @@ launch_own_engine() {
 
 answers_or_gone() { answers "$1" || gone "$2"; }
 
-# Ends it and removes all that it kept; containers end with it.
+# Stops the private engine and its containers, and deletes its data.
 remove_own_engine() {
   local mounted
   [[ -d $own ]] || return 0
-  say "Stopping skep's own Docker Engine"
+  say "Stopping the private Docker Engine"
   stop "$own/pid" "$own" 30
   if [[ -f $own/bridges ]]; then give_back_network; fi
   while read -r mounted; do umount "$mounted"; done < <(awk -v own="$own/" 'index($2, own) == 1 { print $2 }' /proc/mounts | sort -r)
   rm -rf "$own"
 }
 
-# --- finding one ------------------------------------------------------------------------------------------------
+# --- discovery --------------------------------------------------------------------------------------------------
 
-# Start what is installed, by the service manager where there is one that does.
+# Starts the installed Docker service through systemd, if available.
 start_service() {
   [[ -d /run/systemd/system ]] || return 1
   systemctl start docker >/dev/null 2>&1 || return 1
@@ -157,13 +157,13 @@ start_service() {
 }
 
 install_engine() {
-  ((EUID == 0)) || die "No Docker Engine answers here, and only root can install one: run this as root, or start Docker and run it again."
+  ((EUID == 0)) || die "No Docker Engine is running. Start Docker and try again, or run this script as root to install it."
   grep -qsE '^ID(_LIKE)?=.*(debian|ubuntu)' /etc/os-release ||
-    die "No Docker Engine answers here, and it can only be installed by this on Debian and Ubuntu: install Docker and run it again."
+    die "No Docker Engine is running. Install Docker and try again; this script installs it only on Debian and Ubuntu."
   need_missing missing_engine_packages
 }
 
-# use_engine: sets and exports DOCKER_HOST, to an Engine on this host that answers.
+# use_engine: exports DOCKER_HOST for a running local engine.
 use_engine() {
   local host status=0
   host=$(chosen_host)
@@ -172,12 +172,12 @@ use_engine() {
     start_own_engine
   elif [[ -n $host ]]; then
     refuse_remote "$host"
-    answers "$host" || die "The Docker Engine at $host does not answer: start it, or unset DOCKER_HOST and remove $SKEP_STATE_DIR/docker_host to have one found."
+    answers "$host" || die "The Docker Engine at $host is unreachable. Start it. To detect another engine, unset DOCKER_HOST and delete $SKEP_STATE_DIR/docker_host."
   else
     host=$(usual_host)
     refuse_remote "$host"
     ask_engine "$host" ID >/dev/null || status=$?
-    ((status != 3)) || die "You may not use the Docker Engine at $host: run this as root, or join the group docker."
+    ((status != 3)) || die "Permission denied for the Docker Engine at $host. Run this script as root, or join the docker group."
     if ((status)); then
       install_engine
       if start_service; then

@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# shellcheck disable=SC2154 # python is of engine.sh, skep and example are of scripts/up
-# What scripts/up brings up: $example, by the command $skep. Sourced after engine.sh.
+# shellcheck disable=SC2154 # engine.sh sets python; scripts/up sets skep and example
+# Applies $example for scripts/up. Source this after engine.sh.
 
-# The keys of a plan in JSON, one a line.
+# Prints the keys of a JSON plan, one per line.
 plan_keys() { "$python" -c 'import json, sys; print("\n".join(one["key"] for one in json.load(sys.stdin)))'; }
 
-# Nothing to do is an answer too, and the only one that changes nothing.
+# Applies the example if its plan has changes. Otherwise only waits for it.
 apply_example() {
   local planned status=0
   planned=$("$skep" plan -f "$example" -o json) || status=$?
@@ -19,15 +19,15 @@ apply_example() {
   esac
 }
 
-# A plan without actions may be one that is carried out just now: a machine that died is being made again.
+# An empty plan does not imply readiness: skep may still be replacing a dead machine.
 await_example() {
   local keys
   mapfile -t keys < <(plan_keys <<<"$1")
   if "$skep" wait "${keys[@]}" --timeout 0 2>/dev/null; then
-    say "Everything is as $example says: nothing to do."
+    say "Everything in $example is ready. Nothing to do."
     return
   fi
-  say "Skep has all that $example says, and is bringing back what is missing:"
-  "$skep" wait "${keys[@]}" || die "Not all is as $example says; the reason is above."
-  say "Everything is as $example says again."
+  say "$example is already applied. Waiting until it is ready:"
+  "$skep" wait "${keys[@]}" || die "$example did not become ready; the reason is above."
+  say "Everything in $example is ready."
 }

@@ -1,9 +1,9 @@
 # shellcheck shell=bash
-# What the scripts here share. Sourced, never run.
+# Shared functions for the scripts. Source this file; do not run it.
 set -euo pipefail
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-# shellcheck disable=SC2034 # for those who source this
+# shellcheck disable=SC2034 # used by the scripts that source this file
 venv=$root/.venv
 cd "$root"
 
@@ -14,7 +14,7 @@ die() {
   exit 1
 }
 
-# wait_for SECONDS COMMAND…: true as soon as the command succeeds, false when the time is over.
+# wait_for SECONDS COMMAND…: retries the command until it succeeds. Fails on timeout.
 wait_for() {
   local deadline=$((SECONDS + $1))
   shift
@@ -29,12 +29,12 @@ gone() { ! kill -0 "$1" 2>/dev/null; }
 
 # --- Python -----------------------------------------------------------------------------------------------------
 
-# python_answers COMMAND MINOR: whether the command really is Python 3.MINOR; a shim that only says "not found" is not.
+# python_answers COMMAND MINOR: checks that the command runs Python 3.MINOR. Rejects broken shims.
 python_answers() {
   [[ $("$1" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null) == "3.$2" ]]
 }
 
-# The interpreter everything runs on: 3.11, under either name.
+# Prints the path of Python 3.11.
 find_python() {
   local name
   for name in python3.11 python3 /usr/bin/python3.11; do
@@ -46,8 +46,8 @@ find_python() {
   die "Python 3.11 was not found as python3.11 or python3; install it and run this again."
 }
 
-# make_venv PYTHON FOLDER LOCK: the folder holds what the lock names, skep itself as an editable install, and byte code
-# for all of it (the server's imports take three times as long without). Does nothing when nothing changed.
+# make_venv PYTHON FOLDER LOCK: installs the locked dependencies and skep (editable), unless they are up to date.
+# Compiles bytecode, which makes the server's imports three times faster.
 make_venv() {
   local python=$1 folder=$2 lock=$3 stamp
   stamp=$("$python" -c 'import sys; print(sys.version, sys.base_prefix)'
@@ -66,7 +66,7 @@ make_venv() {
   printf '%s' "$stamp" >"$folder/stamp"
 }
 
-# uv reads no pip settings; a mirror that pip was told of is handed on.
+# uv ignores pip's settings, so pass pip's index URL on.
 install_locked() {
   local folder=$1 lock=$2 index
   index=$("$folder/bin/pip" config get global.index-url 2>/dev/null || true)
@@ -76,7 +76,7 @@ install_locked() {
     VIRTUAL_ENV=$folder "$folder/bin/uv" pip install --quiet --no-config --no-deps --no-build-isolation --editable .
 }
 
-# link_binaries: build/ holds InfraKit's programs, where its documents call them. What is no longer installed goes.
+# link_binaries: links InfraKit's programs into build/, where its tutorials expect them. Removes stale links.
 link_binaries() {
   local program
   mkdir -p build
@@ -85,16 +85,16 @@ link_binaries() {
     ln -s "../${venv##*/}/bin/${program##*/}" "build/${program##*/}"
   done
   say "InfraKit's programs: $(cd build && echo infrakit*), in build/."
-  has vagrant || say "infrakit-instance-vagrant needs Vagrant, which is not here: apt-get install vagrant brings it."
+  has vagrant || say "infrakit-instance-vagrant needs Vagrant. Install it with: apt-get install vagrant"
 }
 
 # --- Debian packages --------------------------------------------------------------------------------------------
 
 apt_updated=
 
-# need_packages PACKAGE…: install them now; whoever may not is told the command.
+# need_packages PACKAGE…: installs the packages as root. For other users, prints the command and exits.
 need_packages() {
-  command -v apt-get >/dev/null || die "Please install what Debian calls $*, and run this again."
+  command -v apt-get >/dev/null || die "Please install the equivalents of these Debian packages, and try again: $*"
   ((EUID == 0)) || die "Please run 'sudo apt-get install -y $*', and run this again."
   say "Installing the packages $*"
   local log
@@ -108,12 +108,12 @@ need_packages() {
   rm -f "$log"
 }
 
-# has COMMAND: also where the PATH of a user lacks the folders of the administrator.
+# has COMMAND: checks for the command on the PATH and in sbin.
 has() { PATH=$PATH:/usr/sbin:/sbin command -v "$1" >/dev/null; }
 
 busybox_is_static() { has busybox && ! ldd "$(command -v busybox)" >/dev/null 2>&1; }
 
-# What node and workload images are made of, one package a line, without those that are there.
+# Prints the missing packages for the node and example images, one per line.
 missing_image_packages() {
   has iptables || echo iptables
   has ip || echo iproute2
@@ -134,12 +134,12 @@ missing_test_packages() {
   has shellcheck || echo shellcheck
 }
 
-# need_sshd: the program alone, for tests that start their own. The package's service is not started.
+# need_sshd: installs sshd without starting its service. The tests start their own.
 need_sshd() {
   has sshd || without_services need_packages openssh-server
 }
 
-# without_services COMMAND…: what is installed meanwhile does not start (invoke-rc.d and systemd ask policy-rc.d).
+# without_services COMMAND…: runs the command with a policy-rc.d that keeps new services from starting.
 without_services() {
   local policy=/usr/sbin/policy-rc.d
   if ((EUID != 0)) || [[ -e $policy ]]; then
@@ -154,7 +154,7 @@ without_services() {
   )
 }
 
-# need_missing FUNCTION: install what the function lists.
+# need_missing FUNCTION: installs the packages that the function prints.
 need_missing() {
   local missing
   mapfile -t missing < <("$1")

@@ -1,4 +1,4 @@
-"""Run a command and keep what it printed as a picture: scripts/picture.py FILE.svg COMMAND…"""
+"""Save a command's output as an image: scripts/picture.py FILE.svg COMMAND…"""
 
 import os
 import re
@@ -19,14 +19,14 @@ def main() -> None:
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
     sys.stdout.write(done.stdout)
     if done.returncode:
-        sys.exit(f"{shlex.join(command)} ended with {done.returncode}: no picture is kept")
+        sys.exit(f"{shlex.join(command)} exited with {done.returncode}; no image was saved")
     with Path(os.devnull).open("w", encoding="utf-8") as nowhere:
         console = Console(record=True, width=COLUMNS, file=nowhere)
         console.print(Text(f"# {shlex.join(command)}", style="bold"))
         console.print(Text(done.stdout), soft_wrap=False)
     picture = console.export_svg(title=shlex.join(command))
     file.parent.mkdir(parents=True, exist_ok=True)
-    # Fonts are those of whoever looks: nothing is fetched from elsewhere.
+    # Remove web fonts, so that viewing the image fetches nothing.
     file.write_text(re.sub(r"@font-face \{.*?\}", "", picture, flags=re.DOTALL))
 
 

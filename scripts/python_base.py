@@ -1,7 +1,7 @@
-"""A base for skep's own image that needs no registry: this host's Python and busybox, as a tar on standard output.
+"""Write a base image with this host's Python and busybox to standard output, as a tar archive.
 
-Python is the one that runs this. It comes to /usr/local, wherever it is here; byte code comes along, for nobody could
-write it into an image that is read only.
+The running interpreter is copied to /usr/local. Bytecode is included, because a read-only container
+cannot cache it.
 """
 
 import compileall
@@ -23,17 +23,17 @@ LEFT_OUT = (
     "__pycache__", "_tkinter*.so", "_test*.so", "xxlimited*.so",
 )  # fmt: skip
 DEBIANS_WHEELS = Path("/usr/share/python-wheels")
-"""Where Debian's ensurepip has pip; others have it in their own folder."""
+"""Location of pip's wheel on Debian. Other builds bundle it with ensurepip."""
 EXPECTED = (
     "libdl.so.2", "libgcc_s.so.1", "libpthread.so.0", "libresolv.so.2", "librt.so.1", "libstdc++.so.6", "libutil.so.1",
 )  # fmt: skip
-"""What wheels take for granted on any Linux with glibc (PEP 600), whether Python itself needs it or not."""
+"""Libraries that manylinux wheels expect (PEP 600), even if Python does not use them."""
 
 
 def entries(copy: Path) -> list[Entry]:
-    """The file system. `copy` is an empty folder that lives as long as this is written."""
+    """List the image's files. `copy` is an empty directory that must exist until the tar is written."""
     shutil.copytree(sysconfig.get_path("stdlib"), copy / "stdlib", ignore=shutil.ignore_patterns(*LEFT_OUT))
-    # By their hash, and never asked: the files of an image have no times.
+    # Use unchecked hashes, because files in the image have no timestamps.
     unchecked = PycInvalidationMode.UNCHECKED_HASH
     compileall.compile_dir(copy / "stdlib", quiet=2, ddir=f"/{HOME}", invalidation_mode=unchecked, workers=0)
     program = Path(sys.executable).resolve()
@@ -55,7 +55,7 @@ def _files(folder: Path, place: str) -> Iterator[Entry]:
 
 
 def _libraries(programs: list[Path]) -> Iterator[Entry]:
-    """Those of Python's own folder come to where the loader looks without being told."""
+    """List the shared libraries. Python's bundled ones go to /usr/lib, on the loader's default path."""
     own, found = Path(sys.base_prefix).resolve(), dict(libraries(programs))
     beside = [path.parent for name, path in found.items() if Path(name).name == "libc.so.6"]
     found |= {str(f / name): f / name for f in beside for name in EXPECTED if (f / name).exists()}
@@ -65,7 +65,7 @@ def _libraries(programs: list[Path]) -> Iterator[Entry]:
 
 
 def main() -> int:
-    """Write the tar; 1 where something is missing, which is told."""
+    """Write the tar archive. If a file is missing, print the error and return 1."""
     with tempfile.TemporaryDirectory() as folder:
         try:
             write_tar(entries(Path(folder)), sys.stdout.buffer)

@@ -1,5 +1,5 @@
-"""Sum up JUnit reports: test_report.py REPORT.xml… prints counts for each, the slowest tests, what was skipped, and
-which programs that no package brings were there to be tried.
+"""Summarise JUnit reports: test_report.py REPORT.xml… prints counts, the slowest tests, skipped tests, and
+whether a real Terraform or OpenTofu was tested.
 
 Each report is named after what ran. Exits 1 when a test failed or was skipped, or when a report holds no test.
 """
@@ -13,7 +13,7 @@ from pathlib import Path
 SLOWEST = 15
 BAD = ("failure", "error", "skipped")
 REAL = re.compile(r"real-(terraform|tofu)")
-"""In the names of tests that ran a real program, and not the fake that stands in for it everywhere."""
+"""Matches the names of tests that ran the real program instead of the fake."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ def read(path: Path) -> list[Case]:
 
 
 def report(runs: dict[str, list[Case]]) -> tuple[list[str], bool]:
-    """The lines to print, and whether all is well."""
+    """Return the lines to print, and whether the suite passed."""
     cases = [case for run in runs.values() for case in run]
     slowest = sorted(cases, key=lambda case: -case.seconds)[:SLOWEST]
     bad = [case for case in cases if case.outcome != "passed"]

@@ -70,8 +70,8 @@ def test_what_the_image_is_made_of_is_let_into_the_build() -> None:
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
-        (["--uid", "0"], "image: --uid is the number of a user other than root, not 0."),
-        (["--uid", "me"], "image: --uid is the number of a user other than root, not me."),
+        (["--uid", "0"], "image: --uid must be a numeric, non-root user ID; got 0."),
+        (["--uid", "me"], "image: --uid must be a numeric, non-root user ID; got me."),
         (["--fast", "1"], "image: Usage: scripts/image [--base debian|host|IMAGE] [--uid UID]"),
     ],
 )

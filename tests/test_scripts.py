@@ -92,14 +92,14 @@ def test_docker_desktop_is_refused_in_one_sentence(tmp_path: Path) -> None:
     with engine(tmp_path / "d.sock", "Docker Desktop") as host:
         run = bash("use_engine", DOCKER_HOST=host, SKEP_STATE_DIR=str(tmp_path))
     assert run.returncode == 1
-    assert "is Docker Desktop, in which machines can't be made" in run.stderr
+    assert "is Docker Desktop, which cannot run machines" in run.stderr
     assert run.stderr.count("\n") == 1
 
 
 def test_a_named_engine_that_is_silent_is_not_replaced_by_another(tmp_path: Path) -> None:
     run = bash("use_engine", DOCKER_HOST=f"unix://{tmp_path}/nobody.sock", SKEP_STATE_DIR=str(tmp_path))
     assert run.returncode == 1
-    assert "does not answer" in run.stderr
+    assert "is unreachable" in run.stderr
 
 
 def test_the_state_directory_follows_the_xdg_convention_for_users(tmp_path: Path) -> None:
@@ -288,13 +288,13 @@ esac; }; skep=skep; example=web.yaml; source scripts/example.sh"""
 @pytest.mark.parametrize(
     ("ready", "code", "out", "err", "waits"),
     [
-        ("now", 0, ["Everything is as web.yaml says: nothing to do."], "", 1),
+        ("now", 0, ["Everything in web.yaml is ready. Nothing to do."], "", 1),
         (
             "soon",
             0,
             [
-                "Skep has all that web.yaml says, and is bringing back what is missing:",
-                "Everything is as web.yaml says again.",
+                "web.yaml is already applied. Waiting until it is ready:",
+                "Everything in web.yaml is ready.",
             ],
             "",
             2,
@@ -302,8 +302,8 @@ esac; }; skep=skep; example=web.yaml; source scripts/example.sh"""
         (
             "never",
             1,
-            ["Skep has all that web.yaml says, and is bringing back what is missing:"],
-            "skep: web failed: 3/5\nup: Not all is as web.yaml says; the reason is above.\n",
+            ["web.yaml is already applied. Waiting until it is ready:"],
+            "skep: web failed: 3/5\nup: web.yaml did not become ready; the reason is above.\n",
             2,
         ),
     ],
@@ -328,20 +328,20 @@ def test_up_applies_what_differs(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "told"),
     [
-        ([], "Nothing of skep's is left but the installed packages and the folder .venv."),
+        ([], "Cleanup complete. Kept the installed packages and the folder .venv."),
         (
             ["certs/ca.pem"],
-            "Nothing of skep's is left but the installed packages, the certificates in STATE/certs (remove them "
-            "yourself once nobody shows them) and the folder .venv.",
+            "Cleanup complete. Kept the installed packages, the certificates in STATE/certs (delete them "
+            "when they are no longer in use) and the folder .venv.",
         ),
-        (["mine"], "STATE holds files that skep did not make: they stay.\nNothing of skep's is left but the installed"),
+        (["mine"], "Kept files in STATE that skep did not create.\nCleanup complete. Kept the installed"),
     ],
 )
 def test_down_tells_truthfully_what_stays(tmp_path: Path, files: list[str], told: str) -> None:
     state, run = tmp_path / "s", _down(tmp_path, files)
     assert (run.returncode, run.stderr) == (0, "")
     assert told.replace("STATE", str(state)) in run.stdout
-    assert ("did not make" in run.stdout) == ("mine" in files)
+    assert ("did not create" in run.stdout) == ("mine" in files)
     assert sorted(str(one.relative_to(state)) for one in state.rglob("*") if one.is_file()) == files
 
 
