@@ -19,7 +19,7 @@ from tests.sim.world import World
 
 PAGE = (Path(__file__).parent.parent.parent / "docs" / "flavors.md").read_text()
 PAGE = PAGE[PAGE.index("## Templates") : PAGE.index("## Attachments")]
-COMMON, SWARM = PAGE.split("Those of flavor-swarm alone")
+COMMON, SWARM = PAGE.split("`flavor-swarm` adds these variables")
 COMPAT = "SPEC INSTANCE_LOGICAL_ID ALLOCATIONS INDEX INFRAKIT_LABELS SWARM_MANAGER_ADDR SWARM_INITIALIZED"
 """infrakit-compat.md 4.1, with the two below."""
 
@@ -76,8 +76,8 @@ async def test_a_mistake_beside_them_is_told() -> None:
 
 
 def test_the_methods_of_the_page_are_those_that_may_be_called() -> None:
-    named = PAGE[PAGE.index("Of the methods") :].split("A template reads")[0]
-    assert set(re.findall(r"`(\w+)`", named)) | {"lstrip", "rstrip", "splitlines"} == METHODS
+    named = PAGE[PAGE.index("Strings and maps support") :].split("A template cannot read")[0]
+    assert set(re.findall(r"`(\w+)`", named)) == METHODS
 
 
 async def faults(template: str) -> str:

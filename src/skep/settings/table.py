@@ -307,7 +307,7 @@ a CA that was taken out of its file is trusted no more.
 
 ## Over TLS
 
-`tls_listen`, `tls_cert`, `tls_key` and `tls_client_ca` belong together; [the state manager](state-manager.md#over-tls)
+`tls_listen`, `tls_cert`, `tls_key` and `tls_client_ca` belong together; [Roles](certificates.md#roles)
 says who gets in. Paths in the file start at its folder. A file that is renewed counts for connections from then on.
 
 ## All of them

@@ -19,7 +19,7 @@ from skep.settings.folders import home_or_root
 from skep.store.state_dir import StateLock, check_alone
 
 PULL_TIMEOUT_S = 5.0
-"""How long a registry may take before the node image is built from this host's own engine (docs/machines.md)."""
+"""Pull timeout, after which the node image is built from this host's engine (docs/instance-plugins.md)."""
 
 
 @plugin_command("instance-docker", "Instance plugin whose machines are containers with a Docker Engine.")
