@@ -1,4 +1,4 @@
-"""docs/cli.md says what the command line does."""
+"""docs/cli.md lists every command and column, and docs/troubleshooting.md every state and reason."""
 
 from pathlib import Path
 
@@ -12,7 +12,9 @@ from skep.model.plan import NoteKind
 from skep.model.state import ConditionType
 from tests.cli.shell import GOLDEN
 
-PAGE = (Path(__file__).parent.parent.parent / "docs" / "cli.md").read_text()
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "cli.md").read_text()
+TROUBLESHOOTING = (DOCS / "troubleshooting.md").read_text()
 
 
 def test_every_command_is_described() -> None:
@@ -40,11 +42,11 @@ def test_the_columns_that_are_printed_are_listed(name: str) -> None:
 
 def test_every_state_is_explained() -> None:
     for word in ("Ready", "Pending", "Progressing", "Removing", *(word for _, _, word in TROUBLES)):
-        assert f"| {word} |" in PAGE
+        assert f"| {word} |" in TROUBLESHOOTING
 
 
 def test_every_condition_and_every_reason_of_the_planner_is_explained() -> None:
-    rows = [line for line in PAGE.splitlines() if line.count("|") == 5]
+    rows = [line for line in TROUBLESHOOTING.splitlines() if line.count("|") == 5]
     told = {line.split("|")[1].split()[0] for line in rows if line.split("|")[1].split()}
     assert [kind.value for kind in ConditionType if kind.value not in told] == []
     reasons = " ".join(line.split("|")[2] for line in rows)

@@ -1,4 +1,4 @@
-"""How many creations a workload costs that fails for ever, as docs/specs.md says (semantics.md W10, W30, W32, W33)."""
+"""Create calls of a workload that keeps failing, as docs/workloads.md says (semantics.md W10, W30, W32, W33)."""
 
 import pytest
 
