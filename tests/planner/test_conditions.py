@@ -68,7 +68,7 @@ def test_what_bears_its_name_and_is_nobodys_is_told_and_hinders_nothing() -> Non
     ("why", "observed", "ledger", "desired", "converged"),
     [
         ("everything is there", BOTH, Ledger(), TWO, True),
-        ("one is missing", seen(A), Ledger(), TWO, False),
+        ("missing", seen(A), Ledger(), TWO, False),
         ("one is too many", seen(A, B, healthy("c")), Ledger(), TWO, False),
         ("one is of an old spec", seen(A, healthy("b", fingerprint="f0")), Ledger(), TWO, False),
         ("another has the place of one", seen(C, D), Ledger(), replace(TWO, slots=("c", "e")), False),
@@ -130,7 +130,7 @@ def test_a_workload_counts_containers() -> None:
     full = stated(seen(replace(service, running=5)), desired=SERVICE)[ConditionType.AVAILABLE]
     assert (full.status, full.reason) == (True, "MinimumReplicasAvailable")
     unseen = stated(seen(), desired=SERVICE)[ConditionType.AVAILABLE]
-    assert (unseen.status, unseen.message) == (False, "no service of it is seen")
+    assert (unseen.status, unseen.message) == (False, "no service found")
 
 
 @pytest.mark.parametrize(

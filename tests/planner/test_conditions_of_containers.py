@@ -58,7 +58,7 @@ def test_a_job_that_failed_is_told_to_have_with_the_name_of_its_container() -> N
     found = stated(numbered(1, once=True), "1=m1%@a", "failed start 1 5 90 m1")
     complete, progressing = found[ConditionType.COMPLETE], found[ConditionType.PROGRESSING]
     assert (complete.status, complete.reason) == (False, "Failed")
-    assert progressing.message.startswith("k.1: it failed and is not tried again until the spec changes, or retry")
+    assert progressing.message.startswith("k.1: the job failed (change the spec, or use skep workload retry)")
 
 
 def test_a_refusal_is_told_once_with_the_engines_words() -> None:
@@ -78,7 +78,7 @@ def test_an_image_that_can_not_be_had_is_told_with_the_registrys_words_and_the_t
     found = {c.type: c for c in conditions(desired, seen, books, made, (), 1_000_000_000.0, NOW_S)}
     told = found[ConditionType.IMAGE_PULL_FAILED]
     assert (told.status, told.reason) == (True, "ImagePullFailed")
-    assert told.message == "b: it could not get the image: manifest unknown; next try at 2001-09-09T01:46:50Z"
+    assert told.message == "b: could not pull the image: manifest unknown; next try at 2001-09-09T01:46:50Z"
     assert made.recheck_after_s == 110 - NOW_S
     assert ConditionType.REPLICA_FAILURE not in found
     assert ConditionType.IMAGE_PULL_FAILED not in stated(desired, "1=m1@c 2=m2@b", "failed pull a 2 120")
@@ -111,28 +111,35 @@ def test_where_nothing_can_be_made_it_is_said(members: str, silent: str, conditi
 @pytest.mark.parametrize(
     ("members", "silent", "message"),
     [
-        ("1=m1@a 2=m2?@b", "b", "b does not answer"),
-        ("1=m1@a 2=m2%@b", "b", "b does not answer"),
-        ("1=m1?@a 2=m2?@b", "a b", "a, b do not answer"),
-        ("1=m1@a 2=m2@a", "z", "z does not answer"),
-        ("1=m1@a", "unlisted:b", "b does not answer: what is missed may live on b, which never answered yet"),
+        ("1=m1@a 2=m2?@b", "b", "b is unreachable"),
+        ("1=m1@a 2=m2%@b", "b", "b is unreachable"),
+        ("1=m1?@a 2=m2?@b", "a b", "a, b are unreachable"),
+        ("1=m1@a 2=m2@a", "z", "z is unreachable"),
+        (
+            "1=m1@a",
+            "unlisted:b",
+            "b is unreachable: missing containers may still exist on b (no response since skep started)",
+        ),
     ],
 )
 def test_a_source_is_named_as_soon_as_it_is_silent(members: str, silent: str, message: str) -> None:
     """W52: also where nothing is to be done about it; else nobody would know what is waited for."""
     found = stated(numbered(2, "ab"), members, "", silent)[ConditionType.UNREACHABLE]
     assert (found.status, found.reason) == (True, "SourceSilent")
-    assert found.message == f"waiting for an answer: {message}"
+    assert found.message == f"waiting for a response: {message}"
 
 
 @pytest.mark.parametrize(
     ("silent", "words"),
-    [("b", "refused"), ("unlisted:b", "refused; what is missed may live on b, which never answered yet")],
+    [
+        ("b", "refused"),
+        ("unlisted:b", "refused; missing containers may still exist on b (no response since skep started)"),
+    ],
 )
 def test_why_a_source_is_silent_is_told_with_it(silent: str, words: str) -> None:
     seen = replace(observed("1=m1@a", silent), why="refused")
     made = plan(numbered(2, "ab"), seen, ledger(""), NOW_S)
-    assert [n.detail for n in made.notes if n.kind is NoteKind.SOURCE_SILENT] == [f"b does not answer: {words}"]
+    assert [n.detail for n in made.notes if n.kind is NoteKind.SOURCE_SILENT] == [f"b is unreachable: {words}"]
 
 
 @pytest.mark.parametrize(
@@ -156,15 +163,15 @@ def test_a_lost_source_is_replaced_and_not_waited_for() -> None:
 @pytest.mark.parametrize(
     ("members", "silent", "message"),
     [
-        ("", "lost:b", "b does not answer: what is left there can't be removed until it is back, or is taken"),
-        ("2=m2?@b", "b", "b does not answer: what is left there can't be removed until it is back, or is taken"),
-        ("", "a lost:b", "a, b do not answer: what is left there can't be removed until they are back, or are taken"),
+        ("", "lost:b", "b is unreachable: the deletion cannot finish until the engine responds or is"),
+        ("2=m2?@b", "b", "b is unreachable: the deletion cannot finish until the engine responds or is"),
+        ("", "a lost:b", "a, b are unreachable: the deletion cannot finish until the engines respond or are"),
     ],
 )
 def test_a_removal_that_waits_for_a_source_says_so(members: str, silent: str, message: str) -> None:
     """W35, W52: it is not complete, for what is there comes back."""
     found = stated(numbered(0, "ab", removed=True), members, "", silent)
-    assert found[ConditionType.UNREACHABLE].message == f"waiting for an answer: {message} out of the settings"
+    assert found[ConditionType.UNREACHABLE].message == f"waiting for a response: {message} removed from the settings"
     assert found[ConditionType.PROGRESSING].reason == "Removing"
 
 

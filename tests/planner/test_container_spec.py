@@ -310,11 +310,11 @@ def test_endpoints_that_can_not_have_workloads_are_told_with_what_to_do() -> Non
     assert endpoint_refusal(ClusterKind.ENGINE, "lab", [ALPHA, BETA]) == ""
     assert endpoint_refusal(ClusterKind.UNKNOWN, "lab", [SILENT]) == ""
     assert endpoint_refusal(ClusterKind.WORKER, "lab", [worker, SILENT]) == (
-        "cluster lab names only workers of a Swarm (beta): name its managers instead"
+        "cluster lab lists only workers of a Swarm (beta): list the managers instead"
     )
     assert endpoint_refusal(ClusterKind.MIXED, "lab", [ALPHA, manager, SILENT]) == (
-        "the endpoints of cluster lab don't belong together: alpha is an engine of its own, "
-        "beta is a manager of Swarm abcdefgh; make a cluster of each"
+        "the endpoints of cluster lab don't belong together: alpha is a plain Engine, "
+        "beta is a manager of Swarm abcdefgh; put them in separate clusters"
     )
 
 

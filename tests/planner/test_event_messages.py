@@ -26,48 +26,48 @@ def ended(count: int, retry_s: float) -> Failure:
 @pytest.mark.parametrize(
     ("before", "after", "numbered", "told"),
     [
-        ((), ended(1, NOW_S), True, News("Ended", "container 3 ended: exited with code 7; again at once")),
+        ((), ended(1, NOW_S), True, News("Ended", "container 3: exited with code 7; retrying now")),
         (
             (ended(1, NOW_S),),
             ended(2, NOW_S + 10),
             True,
-            News("Ended", "container 3 ended, 2 times in a row: exited with code 7; again in 10 s"),
+            News("Ended", "container 3: exited with code 7 (2 times in a row); retrying in 10 s"),
         ),
         (
             (),
             Failure("", ActionKind.CREATE, 1, NOW_S + 1, "could not pull image nope:1: not found"),
             True,
-            News("Failed", "creation: could not pull image nope:1: not found; again in 1 s"),
+            News("Failed", "creation: could not pull image nope:1: not found; retrying in 1 s"),
         ),
         (
             (),
             Failure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1: not found", pull=True),
             True,
-            News("Failed", "pull on e1: could not pull image nope:1: not found; again in 20 s"),
+            News("Failed", "pull on e1: could not pull image nope:1: not found; retrying in 20 s"),
         ),
         (
             (),
             Failure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1 on e1: no", pull=True),
             True,
-            News("Failed", "pull on e1: could not pull image nope:1: no; again in 20 s"),
+            News("Failed", "pull on e1: could not pull image nope:1: no; retrying in 20 s"),
         ),
         (
             (),
             Failure("unix:///tmp/e1/docker.sock", ActionKind.CREATE, 1, NOW_S + 1, "no space left"),
             True,
-            News("Failed", "creation on unix:///tmp/e1/docker.sock: no space left; again in 1 s"),
+            News("Failed", "creation on unix:///tmp/e1/docker.sock: no space left; retrying in 1 s"),
         ),
         (
             (),
             Failure("4f2c9d1ab03e77aa", ActionKind.STOP, 1, NOW_S + 1, "it hangs"),
             True,
-            News("Failed", "stop of 4f2c9d1ab03e: it hangs; again in 1 s"),
+            News("Failed", "stop of 4f2c9d1ab03e: it hangs; retrying in 1 s"),
         ),
         (
             (),
             Failure("10.20.0.10", ActionKind.CREATE, 2, NOW_S + 2, "no space left"),
             False,
-            News("Failed", "creation of 10.20.0.10: no space left; again in 2 s"),
+            News("Failed", "creation of 10.20.0.10: no space left; retrying in 2 s"),
         ),
     ],
 )
@@ -87,8 +87,8 @@ def test_an_outage_and_its_end_are_told_and_the_first_state_is_not() -> None:
     new, up, down = record(), record(available=True, message="5 of 5"), record(available=False, message="4 of 5")
     assert news(new, down, numbered=True, now_s=0) == ()
     assert news(up, up, numbered=True, now_s=0) == ()
-    assert news(up, down, numbered=True, now_s=0) == (News("Unavailable", "4 of 5 serve"),)
-    assert news(down, up, numbered=True, now_s=0) == (News("Available", "5 of 5 serve"),)
+    assert news(up, down, numbered=True, now_s=0) == (News("Unavailable", "4 of 5 available"),)
+    assert news(down, up, numbered=True, now_s=0) == (News("Available", "5 of 5 available"),)
 
 
 def refused(generation: int, status: bool = True) -> Record:
@@ -118,7 +118,7 @@ def test_a_release_that_failed_is_told_once_with_its_reason() -> None:
     assert news(after, after, numbered=False, now_s=NOW_S) == ()
 
 
-@pytest.mark.parametrize(("message", "told"), [("0 of 3", "0 of 3 are known to serve"), (UNSEEN, UNSEEN)])
+@pytest.mark.parametrize(("message", "told"), [("0 of 3", "0 of 3 known to be available"), (UNSEEN, UNSEEN)])
 def test_silence_is_not_reported_as_an_outage(message, told):
     after = record(available=False, message=message)
     silent = Condition(ConditionType.UNREACHABLE, True, "", "no manager answers")

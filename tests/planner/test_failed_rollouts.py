@@ -40,7 +40,7 @@ def why(desired: Desired, books: str, silent: str = "", to_replace: int = 4) -> 
         ("what was forgiven", LIMITS, f"{BEGUN}, failed start 1 0 0 m9", ""),
         ("an image that can't be had", LIMITS, f"{BEGUN}, failed pull a 3 140", ""),
         ("a creation that was refused", LIMITS, f"{BEGUN}, failed create any 3 140", ""),
-        ("it comes no closer", LIMITS, LATE, "no progress for 60 s 1 are updated, 4 old and 3 serve"),
+        ("it comes no closer", LIMITS, LATE, "no progress for 60 s (1 updated, 4 outdated, 3 available)"),
         ("it comes no closer, and may", replace(LIMITS, progress_s=0.0), LATE, ""),
         ("it was complete", LIMITS, f"{LATE} complete, {ENDED}", ""),
         ("nobody asked", replace(LIMITS, failure_action=""), f"{LATE}, {ENDED}", ""),
@@ -109,7 +109,7 @@ def test_w46_a_roll_is_late_when_skep_has_watched_it_for_a_while(limits: Limits,
 
 @pytest.mark.parametrize(
     ("applied", "undone", "told"),
-    [("new", True, "the Swarm stopped it: exit 1"), ("new", False, ""), ("", True, ""), ("old", True, "")],
+    [("new", True, "the Swarm stopped the rollout: exit 1"), ("new", False, ""), ("", True, ""), ("old", True, "")],
 )
 def test_of_a_service_the_swarm_tells_once_it_has_this_very_spec(applied: str, undone: bool, told: str) -> None:
     """What it stopped before is not what it was given now."""

@@ -40,7 +40,7 @@ DOWN = "no engine can be asked"
 
 NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
     ("all is as wanted", numbered(2, "ab"), "1=m1@a 2=m2@b", "", "", {}),
-    ("one is missing", numbered(2, "ab"), "1=m1@a", "", "", {"2": ("made next", 0, "")}),
+    ("missing", numbered(2, "ab"), "1=m1@a", "", "", {"2": ("created next", 0, "")}),
     ("one is being made", numbered(2, "ab"), "1=m1@a", "create 2 @b #r", "", {}),
     (
         "it ended for the third time (W30)",
@@ -48,7 +48,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1%@a",
         f"failed start 1 3 {LATER_S} m1",
         "",
-        {"m1": ("made again", 40, "refused")},
+        {"m1": ("replaced", 40, "refused")},
     ),
     (
         "it is made as before a roll of which nothing is available (W42)",
@@ -57,9 +57,9 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "",
         "",
         {
-            "m1": ("leaves when another one is available", 0, ""),
+            "m1": ("removed when a new replica is available", 0, ""),
             "m3": ("counts as available when its health check passes", 0, ""),
-            "2": (f"made next, {AS_BEFORE}", 0, ""),
+            "2": (f"created next ({AS_BEFORE})", 0, ""),
         },
     ),
     (
@@ -69,8 +69,8 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         f"failed start 2 2 {LATER_S} m2 ~",
         "",
         {
-            "m1": ("leaves when another one is available", 0, ""),
-            "m2": (f"made again, {AS_BEFORE}", 40, "refused"),
+            "m1": ("removed when a new replica is available", 0, ""),
+            "m2": (f"replaced ({AS_BEFORE})", 40, "refused"),
             "m3": ("counts as available when its health check passes", 0, ""),
         },
     ),
@@ -81,8 +81,8 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "",
         "",
         {
-            "m1": ("leaves when another one is available", 0, ""),
-            "m2": (f"waited for, {AS_BEFORE}", 0, ""),
+            "m1": ("removed when a new replica is available", 0, ""),
+            "m2": (f"kept while it starts ({AS_BEFORE})", 0, ""),
             "m3": ("counts as available when its health check passes", 0, ""),
         },
     ),
@@ -109,7 +109,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1%@a 1=m2%@a",
         f"failed start 1 2 {LATER_S} m2",
         "",
-        {"m1": ("removed", 0, ""), "m2": ("made again", 40, "refused")},
+        {"m1": ("removed", 0, ""), "m2": ("replaced", 40, "refused")},
     ),
     (
         "a creation was refused (F5)",
@@ -117,7 +117,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a",
         f"failed create any 2 {LATER_S}",
         "",
-        {"2": ("tried again", 40, "refused")},
+        {"2": ("retried", 40, "refused")},
     ),
     (
         "an image can't be had (W32)",
@@ -125,7 +125,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a",
         f"failed pull a 2 {LATER_S}",
         "",
-        {"2": ("its image asked for again on a", 40, "a: manifest unknown")},
+        {"2": ("image pull retried on a", 40, "a: manifest unknown")},
     ),
     (
         "another engine may hold it",
@@ -133,7 +133,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a",
         f"failed pull a 2 {LATER_S}",
         "",
-        {"2": ("made next", 0, "")},
+        {"2": ("created next", 0, "")},
     ),
     ("nothing may be made", numbered(1, hold=DOWN), "", "", "", {"1": (f"waits: {DOWN}", 0, "")}),
     (
@@ -142,7 +142,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "",
         "",
         "",
-        {"1": ("made when an engine that it may run on is free", 0, "")},
+        {"1": ("created when an eligible engine is free", 0, "")},
     ),
     (
         "a port waits for who leaves",
@@ -150,7 +150,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a",
         "drain m1",
         "",
-        {"2": ("made when another one has left", 0, "")},
+        {"2": ("created after another replica is removed", 0, "")},
     ),
     (
         "its engine is silent (W35)",
@@ -158,7 +158,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a 2=m2?@b",
         "",
         "b",
-        {"m2": ("counts as lost, and is replaced", 18, "")},
+        {"m2": ("declared lost and replaced", 18, "")},
     ),
     (
         "its engine is lost, and it is made elsewhere",
@@ -166,7 +166,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a",
         "",
         "lost:b",
-        {"2": ("made next", 0, "")},
+        {"2": ("created next", 0, "")},
     ),
     (
         "most are silent (W36)",
@@ -174,9 +174,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1?@a 2=m2?@b",
         "",
         "a b partitioned",
-        dict.fromkeys(
-            ("m1", "m2"), ("left as it is: so many engines are silent that the fault may be on our side", 0, "")
-        ),
+        dict.fromkeys(("m1", "m2"), ("kept: most engines are unreachable; assuming a network partition", 0, "")),
     ),
     (
         "nobody knows what lives on a silent engine",
@@ -184,7 +182,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a",
         "",
         "unlisted:b",
-        {"2": ("waits until b shows what lives there", 0, "")},
+        {"2": ("waits for the container list of b", 0, "")},
     ),
     (
         "the health check has not passed",
@@ -194,14 +192,14 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "",
         {"m1": ("counts as available when its health check passes", 0, "")},
     ),
-    ("it is unhealthy (W37)", numbered(1), "1=m1!!@a", "", "", {"m1": ("stopped, and made again", 0, "")}),
+    ("it is unhealthy (W37)", numbered(1), "1=m1!!@a", "", "", {"m1": ("stopped and replaced", 0, "")}),
     (
         "stopping it failed",
         numbered(1),
         "1=m1!!@a",
         f"failed stop m1 2 {LATER_S}",
         "",
-        {"m1": ("tried again", 40, "refused")},
+        {"m1": ("retried", 40, "refused")},
     ),
     ("it was made and not started (W28)", numbered(1), "1=m1-@a", "", "", {"m1": ("started", 0, "")}),
     (
@@ -210,7 +208,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1~@a 2=m2o@a",
         "",
         "",
-        {"m1": ("leaves when another one is available", 0, ""), "m2": ("counts as available", 0.5, "")},
+        {"m1": ("removed when a new replica is available", 0, ""), "m2": ("counts as available", 0.5, "")},
     ),
     (
         "a roll: the first new one has no image (F6)",
@@ -219,8 +217,8 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         f"failed pull a 1 {LATER_S}",
         "",
         {
-            "m1": ("leaves when another one is available", 0, ""),
-            "2": ("its image asked for again on a", 40, "a: manifest unknown"),
+            "m1": ("removed when a new replica is available", 0, ""),
+            "2": ("image pull retried on a", 40, "a: manifest unknown"),
         },
     ),
     (
@@ -229,7 +227,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1~@a",
         "",
         "",
-        {"m1": ("left as it is until roll-outs are resumed", 0, "")},
+        {"m1": ("kept until the rollout is resumed", 0, "")},
     ),
     (
         "a newer template waits for the end of a pause (W49)",
@@ -237,7 +235,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1@a",
         "",
         "",
-        {"m1": ("left as it is until roll-outs are resumed", 0, "")},
+        {"m1": ("kept until the rollout is resumed", 0, "")},
     ),
     ("all go", numbered(0, "a", removed=True), "1=m1@a", "", "", {"m1": ("removed", 0, "")}),
     ("nothing is known", numbered(2, "a"), "", "", "everything", {}),
@@ -265,26 +263,26 @@ MACHINES: list[tuple[str, Desired, str, str, Told]] = [
         cattle(2),
         "",
         f"failed create any 1 {LATER_S}",
-        {"any": ("tried again", 40, "refused")},
+        {"any": ("retried", 40, "refused")},
     ),
-    ("a slot is empty", pets("ab"), "a=m1", "", {"b": ("made next", 0, "")}),
+    ("a slot is empty", pets("ab"), "a=m1", "", {"b": ("created next", 0, "")}),
     ("it stopped", pets("a"), "a=m1-", "", {"m1": ("started", 0, "")}),
     (
         "it did not start",
         pets("a"),
         "a=m1-",
         f"failed start m1 2 {LATER_S}",
-        {"m1": ("tried again", 40, "refused")},
+        {"m1": ("retried", 40, "refused")},
     ),
-    ("it is unwell (N27)", cattle(2), "m1 m2!", "", {"m2": ("replaced unless it gets well", 298, "")}),
+    ("it is unwell (N27)", cattle(2), "m1 m2!", "", {"m2": ("replaced if still unhealthy", 298, "")}),
     (
         "too many are (N28)",
         cattle(3),
         "m1 m2!! m3!!",
         "",
-        dict.fromkeys(("m2", "m3"), ("left as it is: too many are unhealthy at once", 0, "")),
+        dict.fromkeys(("m2", "m3"), ("kept: too many machines are unhealthy", 0, "")),
     ),
-    ("it is of an older spec", cattle(2), "m1 m2~", "", {"m2": ("replaced in its turn", 0, "")}),
+    ("it is of an older spec", cattle(2), "m1 m2~", "", {"m2": ("queued for replacement", 0, "")}),
 ]
 
 
@@ -300,7 +298,7 @@ def test_what_is_under_way_is_not_next_but_its_next_try_is() -> None:
     entry = "create 1 @a #r"
     assert told(outlook(numbered(1), "", entry)) == {}
     assert told(outlook(numbered(1), "", f"{entry}, failed create a 2 {LATER_S} r")) == {
-        "1": ("tried again", 40, "refused")
+        "1": ("retried", 40, "refused")
     }
 
 

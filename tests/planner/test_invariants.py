@@ -89,7 +89,7 @@ CASES = [
         "",
         "",
         "create Missing",
-        "nothing is known",
+        "could not be listed",
         silent="everything",
     ),
     Case(
@@ -98,7 +98,7 @@ CASES = [
         "m1 m2? m3",
         "drain m3 Surplus",
         "drain m2 Surplus",
-        "its source is silent",
+        "its source is unreachable",
         silent="box",
     ),
     Case(
@@ -107,7 +107,7 @@ CASES = [
         "m1. m2-",
         "destroy m2 Surplus",
         "drain m1 Surplus",
-        "nobody can say how it is",
+        "its health is unknown",
         silent="health",
     ),
     Case(
@@ -142,7 +142,7 @@ CASES = [
         "m1",
         "create Missing",
         "create Missing,create Outdated",
-        "nothing to roll",
+        "none is outdated",
     ),
     Case(
         "not too many creations at once (N39)",
@@ -166,7 +166,7 @@ CASES = [
         "m1 m2! m3",
         "drain m2 Surplus",
         "drain m3 Surplus",
-        "would go before m2",
+        "would be removed before m2",
     ),
     Case(
         "no more are surplus than there are too many",
@@ -182,7 +182,7 @@ CASES = [
         "m1! m2 m3",
         "drain m1 Unhealthy",
         "drain m2 Unhealthy",
-        "it is healthy",
+        "but is healthy",
     ),
     Case(
         "one remedy at a time (N29)",
@@ -193,7 +193,12 @@ CASES = [
         "more than one",
     ),
     Case(
-        "a current one is not outdated", cattle(1, 1), "m1 m2~", "drain m2 Outdated", "drain m1 Outdated", "it is not"
+        "a current one is not outdated",
+        cattle(1, 1),
+        "m1 m2~",
+        "drain m2 Outdated",
+        "drain m1 Outdated",
+        "but is up to date",
     ),
     Case(
         "what stopped is started before it is given up",
@@ -219,7 +224,7 @@ CASES = [
         "m1 m2f m3",
         "drain m3 Surplus",
         "drain m2 Surplus",
-        "not made by skep",
+        "not created by skep",
     ),
     Case(
         "a removed key only loses (W5)",
@@ -227,7 +232,7 @@ CASES = [
         "m1",
         "drain m1 Removed",
         "create Missing",
-        "being removed",
+        "being deleted",
     ),
     Case(
         "a kept key does not lose as a removed one",
@@ -235,7 +240,7 @@ CASES = [
         "m1 m2",
         "drain m2 Surplus",
         "drain m2 Removed",
-        "which stays",
+        "which was not deleted",
     ),
     Case(
         "nothing is made in a hold",
@@ -251,7 +256,7 @@ CASES = [
         "m1 m2!! m3",
         "drain m2 Surplus",
         "drain m2 Unhealthy",
-        "nothing may be created",
+        "creation is on hold",
     ),
     Case(
         "no service is updated in a hold", service(hold=HOLD), "s=s1~", "", "update s1 Outdated", "in spite of a hold"
@@ -264,7 +269,7 @@ CASES = [
         "drain m1 Removed",
         "in spite of a hold",
     ),
-    Case("cattle have no slots", cattle(2), "m1", "create Missing", "create a Missing", "no slots"),
+    Case("a group without logical IDs has no slots", cattle(2), "m1", "create Missing", "create a Missing", "no slots"),
     Case("only wanted slots are filled", pets("ab"), "a=m1", "create b Missing", "create c Missing", "not wanted"),
     Case(
         "a slot is filled once (N6)", pets("abc"), "a=m1 b=m2x", "create c Missing", "create b Missing", "filled twice"
@@ -325,7 +330,7 @@ CASES = [
         "a=m1 b=m2 c=m3x",
         "destroy m3 Dead",
         "create d Missing",
-        "another does not answer",
+        "another is unreachable",
     ),
     Case(
         "no manager leaves while another is silent (N3)",
@@ -333,7 +338,7 @@ CASES = [
         "m1 m2 m3 m4 m5!",
         "drain m5 Surplus",
         "drain m4 Surplus",
-        "while m5 does not",
+        "while m5 is unreachable",
     ),
     Case(
         "a current manager is not rolled",
@@ -341,7 +346,7 @@ CASES = [
         "a=m1 b=m2 c=m3 d=m4~ e=m5",
         "drain m4 Outdated",
         "drain m5 Outdated",
-        "it is not",
+        "but is up to date",
     ),
     Case(
         "nothing is rolled while that is paused (W49)",
@@ -349,7 +354,7 @@ CASES = [
         "m1~ m2 m3",
         "drain m1 Surplus",
         "drain m1 Outdated",
-        "that is paused",
+        "a paused rollout",
     ),
     Case(
         "nor made for it",
@@ -357,7 +362,7 @@ CASES = [
         "m1~",
         "create Missing",
         "create Missing,create Outdated",
-        "that is paused",
+        "a paused rollout",
     ),
     Case(
         "stopped managers are never given up",

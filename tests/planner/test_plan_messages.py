@@ -14,22 +14,22 @@ R, A = Reason, ActionKind
 @pytest.mark.parametrize(
     ("kind", "action", "sentence"),
     [
-        (Kind.GROUP, Action(A.CREATE, R.MISSING), "create a machine: one is missing"),
-        (Kind.GROUP, Action(A.CREATE, R.MISSING, "10.20.0.10"), "create machine 10.20.0.10: one is missing"),
+        (Kind.GROUP, Action(A.CREATE, R.MISSING), "create a machine: missing"),
+        (Kind.GROUP, Action(A.CREATE, R.MISSING, "10.20.0.10"), "create machine 10.20.0.10: missing"),
         (Kind.GROUP, Action(A.CREATE, R.OUTDATED), "create a machine: the spec has changed"),
-        (Kind.GROUP, Action(A.START, R.STOPPED, None, "m1"), "start machine m1: it does not run"),
+        (Kind.GROUP, Action(A.START, R.STOPPED, None, "m1"), "start machine m1: not running"),
         (
             Kind.GROUP,
             Action(A.DRAIN, R.SURPLUS, "a", "m1"),
-            "drain and remove machine a (m1): there are more than asked for",
+            "drain and remove machine a (m1): more than the desired count",
         ),
-        (Kind.GROUP, Action(A.DESTROY, R.DEAD, "a", "m1"), "remove machine a (m1): it is gone for good"),
+        (Kind.GROUP, Action(A.DESTROY, R.DEAD, "a", "m1"), "remove machine a (m1): gone, or cannot be started"),
         (
             Kind.GROUP,
             Action(A.UPDATE, R.DRIFTED, None, "m1", ("image web:2",)),
-            "update machine m1: it lacks what Images names, or has another build of it (image web:2)",
+            "update machine m1: an image listed in Images is missing or outdated (image web:2)",
         ),
-        (Kind.GROUP, Action(A.ADOPT, R.DRIFTED, None, "m1"), "adopt machine m1: it exists already"),
+        (Kind.GROUP, Action(A.ADOPT, R.DRIFTED, None, "m1"), "adopt machine m1: already exists"),
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.OUTDATED, "s", "s1", ("Image", "Count")),
@@ -38,38 +38,38 @@ R, A = Reason, ActionKind
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.DRIFTED, "service", "s1", (DOUBLED,)),
-            "update service: the Swarm left it so (tasks beside others of the same replica)",
+            "update service: the Swarm does not repair this by itself (tasks beside others of the same replica)",
         ),
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.DRIFTED, "service", "s1", ("Labels", DOUBLED)),
-            "update service: it was changed from outside (Labels, tasks beside others of the same replica)",
+            "update service: changed outside skep (Labels, tasks beside others of the same replica)",
         ),
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.DRIFTED, "service", "s1", (RENEWED,)),
-            "update service: this host was logged in anew (a newer login for the image's registry)",
+            "update service: this host's credentials have changed (a newer login for the image's registry)",
         ),
-        (Kind.WORKLOAD, Action(A.DRAIN, R.REMOVED, None, "s1"), "drain and remove service: its spec was removed"),
+        (Kind.WORKLOAD, Action(A.DRAIN, R.REMOVED, None, "s1"), "drain and remove service: the spec was deleted"),
         (
             Kind.WORKLOAD,
             Action(A.CREATE, R.MISSING, "3", source="box", fingerprint="f1"),
-            "create container 3 on box: one is missing, as before the roll, of which nothing is available yet",
+            "create container 3 on box: missing (from the previous template: no new replica is available yet)",
         ),
         (
             Kind.WORKLOAD,
             Action(A.CREATE, R.MISSING, "3", source="box"),
-            "create container 3 on box: one is missing",
+            "create container 3 on box: missing",
         ),
         (
             Kind.WORKLOAD,
             Action(A.DESTROY, R.DEAD, "3", "c0ffee" * 10, source="box"),
-            "remove container 3 (c0ffeec0ffee) on box: it has ended, and its number has a later one or none",
+            "remove container 3 (c0ffeec0ffee) on box: exited, no longer needed for its logs",
         ),
         (
             Kind.WORKLOAD,
             Action(A.STOP, R.UNHEALTHY, "3", "c0ffee" * 10, source="box"),
-            "stop container 3 (c0ffeec0ffee) on box: it has been unhealthy for too long",
+            "stop container 3 (c0ffeec0ffee) on box: unhealthy for too long",
         ),
     ],
 )
@@ -81,7 +81,7 @@ def test_an_action_is_one_sentence(kind: Kind, action: Action, sentence: str) ->
     ("note", "sentence"),
     [
         (Note(NoteKind.HELD, "", "no manager yet"), "waiting: no manager yet"),
-        (Note(NoteKind.BACKING_OFF, "m1", "no space left"), "m1: will be tried again: no space left"),
+        (Note(NoteKind.BACKING_OFF, "m1", "no space left"), "m1: will be retried: no space left"),
         (Note(NoteKind.WAITING_FOR_QUORUM, "m2", "only 1 of 3"), "m2: waiting for the managers' quorum: only 1 of 3"),
     ],
 )
@@ -91,7 +91,7 @@ def test_a_note_names_its_subject_and_the_reason(note: Note, sentence: str) -> N
 
 def test_a_container_is_told_by_its_whole_name_and_what_helps() -> None:
     note = Note(NoteKind.JOB_FAILED, "1", "exited with code 3")
-    told = "it failed and is not tried again until the spec changes, or retry: exited with code 3"
+    told = "the job failed (change the spec, or use skep workload retry): exited with code 3"
     assert explain_note(note, "batch") == f"batch.1: {told}"
     assert explain_note(Note(NoteKind.JOB_FAILED, "", "exited with code 3"), "batch") == told
 

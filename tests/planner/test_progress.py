@@ -52,7 +52,7 @@ def test_progress_is_more_updated_fewer_old_or_more_that_serve(why: str, members
 @pytest.mark.parametrize(
     ("why", "members", "after"),
     [
-        ("an old one died, and is made again", "1=m1~@a 2=m2~@a 4=m4.@a", "progress 1 3 3 40"),
+        ("an old one died, and is replaced", "1=m1~@a 2=m2~@a 4=m4.@a", "progress 1 3 3 40"),
         ("all of them did", "4=m4.@a", "progress 1 3 3 40"),
         ("a new one that may not last makes up for none", "1=m1~@a 2=m2~@a 4=m4o@a", "progress 1 3 3 40"),
         ("a new one does", "1=m1~@a 2=m2~@a 4=m4@a", "progress 1 2 3 100"),
@@ -113,7 +113,9 @@ def test_a_roll_that_is_late_is_a_condition_with_its_cause_and_is_told_once() ->
     stated = conditions(FOUR, seen, books, made, (), 10.0)
     progressing = next(c for c in stated if c.type is ConditionType.PROGRESSING)
     assert (progressing.status, progressing.reason) == (False, "ProgressDeadlineExceeded")
-    assert progressing.message == ("it comes no closer to its spec: for 60 s 1 are updated, 1 old and 1 serve; refused")
+    assert progressing.message == (
+        "the rollout has stalled: no progress for 60 s (1 updated, 1 outdated, 1 available); refused"
+    )
     before, after = Record(FOUR.key), Record(FOUR.key, conditions=stated)
     assert "ProgressDeadlineExceeded" in [n.reason for n in news(before, after, numbered=True, now_s=NOW_S)]
     assert "ProgressDeadlineExceeded" not in [n.reason for n in news(after, after, numbered=True, now_s=NOW_S)]

@@ -10,7 +10,7 @@ from skep.planner.messages import pace
 
 WEB = WorkloadSpec("web", "web:1", 5)
 CHECK = HealthCheck(("CMD", "true"))
-STOPPED = "the one replica is stopped before its successor starts, and away meanwhile"
+STOPPED = "expect downtime: the only replica is stopped before its successor starts"
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ STOPPED = "the one replica is stopped before its successor starts, and away mean
             "3 replicas are replaced at a time, the next ones 20 s later",
         ),
         ({"count": 1, "health_check": CHECK}, ""),
-        ({"count": 1}, "without a HealthCheck the one replica is away while its successor starts"),
+        ({"count": 1}, "without a HealthCheck the workload is unavailable while its only replica is replaced"),
         ({"count": 1, "mounts": (Mount("volume", "/d", "d"),)}, f"{STOPPED}, since both would write to the same data"),
         ({"count": 1, "ports": (Port(80, 8080, mode="host"),)}, STOPPED),
         ({"count": 1, "networks": ("host",)}, f"{STOPPED}, since both would listen on the same ports of the host"),

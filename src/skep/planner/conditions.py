@@ -130,7 +130,7 @@ def conditions(
     stated = [_available(census, plan), _progressing(desired, census, plan), *_failures(desired, ledger)]
     stated += _from_notes(plan, wall_s - now_s)
     if HEALTH in observed.silent and not any(c.type is ConditionType.UNREACHABLE for c in stated):
-        told = observed.why or next((m.detail for m in observed.members if m.detail), "how they are is not known")
+        told = observed.why or next((m.detail for m in observed.members if m.detail), "health is unknown")
         stated.append(Condition(ConditionType.UNREACHABLE, True, ConditionType.UNREACHABLE.value, told))
     if observed.beside and not desired.removed:
         stated.append(Condition(ConditionType.UNOWNED, True, "LeftAlone", observed.beside))

@@ -342,20 +342,20 @@ def endpoint_refusal(kind: ClusterKind, cluster: str, engines: Sequence[EngineSt
     """What is wrong with the endpoints of a cluster, and what to do; empty where workloads can live on it."""
     told = [e for e in engines if e.kind is not ClusterKind.UNKNOWN]
     if kind is ClusterKind.WORKER:
-        return f"cluster {cluster} names only workers of a Swarm ({_sources(told)}): name its managers instead"
+        return f"cluster {cluster} lists only workers of a Swarm ({_sources(told)}): list the managers instead"
     if kind is ClusterKind.MIXED:
         kinds = ", ".join(f"{e.source} is {_KINDS[e.kind]} {e.cluster_id[:8]}".rstrip() for e in told)
-        return f"the endpoints of cluster {cluster} don't belong together: {kinds}; make a cluster of each"
+        return f"the endpoints of cluster {cluster} don't belong together: {kinds}; put them in separate clusters"
     return ""
 
 
 _KINDS = {
-    ClusterKind.UNKNOWN: "silent",
-    ClusterKind.ENGINE: "an engine of its own",
+    ClusterKind.UNKNOWN: "unreachable",
+    ClusterKind.ENGINE: "a plain Engine",
     ClusterKind.SWARM: "a manager of Swarm",
     ClusterKind.WORKER: "a worker of a Swarm",
     ClusterKind.CLASSIC: "a classic Swarm",
-    ClusterKind.MIXED: "several things",
+    ClusterKind.MIXED: "of mixed kinds",
 }
 
 
@@ -390,7 +390,7 @@ _HEALTHS = {"": Health.HEALTHY, "healthy": Health.HEALTHY, "unhealthy": Health.U
 def detail_of(container: Container) -> str:
     """What a user should know of it beyond its life: `exited with code 137`; empty when there is nothing."""
     if life_of(container) is Life.DEAD:
-        return f"exited with code {container.exit_code}" if container.exit_code is not None else "ended"
+        return f"exited with code {container.exit_code}" if container.exit_code is not None else "exited"
     return container.state if container.state in ("paused", "restarting") else ""
 
 

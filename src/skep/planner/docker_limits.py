@@ -33,7 +33,7 @@ _ID = re.compile(r"[0-9a-f]{64}")
 _ALONE = ("host", "none")
 _NOT_FOR_SERVICES = {
     "none": "a Swarm has no such network; leave it out, or run the workload on plain Engines",
-    "ingress": "is the routing mesh itself, which Ports use without being told; leave it out",
+    "ingress": "is reserved for the routing mesh, which Ports use automatically; leave it out",
 }
 
 
@@ -52,7 +52,7 @@ def _always(spec: WorkloadSpec) -> Iterator[Fault]:
     if 0 < spec.resources.limit_nano_cpus < LIMIT_NANO_CPUS_MIN:
         yield Fault("must be at least 0.01: the kernel has no smaller limit", "Resources.Limits.Cpus")
     if 0 < spec.resources.limit_memory_bytes < MEMORY_MIN:
-        yield Fault("must be at least 6MiB: Docker starts no container with less", "Resources.Limits.Memory")
+        yield Fault("must be at least 6MiB: Docker cannot start a container with less", "Resources.Limits.Memory")
     if len(_repository(spec.image)) > REPOSITORY_MAX:
         yield Fault(f"the name before the tag must have at most {REPOSITORY_MAX} characters", "Image")
     yield from _mounts(spec.mounts)
@@ -76,13 +76,13 @@ def _mounts(mounts: Sequence[Mount]) -> Iterator[Fault]:
         target = posixpath.normpath(f"/{mount.target.lstrip('/')}")
         path = f"Mounts[{index}].Target"
         if target == "/":
-            yield Fault("is / itself, on which nothing can be mounted", path)
+            yield Fault("cannot be the root folder /", path)
         elif (other := first.setdefault(target, index)) != index and mounts[other].target != mount.target:
             yield Fault(f"is the same folder as Mounts[{other}].Target", path)
 
 
 def _too_long(spec: WorkloadSpec) -> Iterator[Fault]:
-    told = "is longer than the 128 KiB that a program can be started with; mount a file instead"
+    told = "exceeds the kernel's limit of 128 KiB; mount a file instead"
     for name, value in spec.env:
         if _is_long(f"{name}={value}"):
             yield Fault(told, f"Env.{name}")
@@ -101,14 +101,14 @@ def _of_nodes(spec: WorkloadSpec) -> Iterator[Fault]:
         texts |= {f"Mounts[{index}].Source": mount.source, f"Mounts[{index}].Target": mount.target}
     for path, text in texts.items():
         for name in sorted(asked_for(text) & OF_NODES):
-            yield Fault(f"{{{{.{name}}}}} is not known there: a classic Swarm manager chooses the node itself", path)
+            yield Fault(f"{{{{.{name}}}}} is not supported on a classic Swarm: its manager chooses the node", path)
 
 
 def _on_swarm(spec: WorkloadSpec) -> Iterator[Fault]:
     if not _SERVICE.fullmatch(spec.name):
-        yield Fault("a service's name on a Swarm has only letters, digits and, inside, - and _", "Name")
+        yield Fault("a Swarm service name may contain only letters and digits, with - or _ between them", "Name")
     if _ID.fullmatch(spec.image):
-        yield Fault("a Swarm takes no image by its ID; name it", "Image")
+        yield Fault("a Swarm does not accept an image ID; use the image's name", "Image")
     yield from _constraints(spec.constraints)
     for index, name in enumerate(spec.networks):
         if name in _NOT_FOR_SERVICES:
@@ -116,7 +116,7 @@ def _on_swarm(spec: WorkloadSpec) -> Iterator[Fault]:
     if "host" in spec.networks:
         for index, port in enumerate(spec.ports):
             if port.mode == "ingress":
-                told = "must be host with Networks [host]: the routing mesh does not reach it; or leave Ports out"
+                told = "the routing mesh cannot reach the host network; set Mode to host, or leave Ports out"
                 yield Fault(told, f"Ports[{index}].Mode")
 
 
@@ -125,7 +125,7 @@ def _constraints(constraints: Iterable[str]) -> Iterator[Fault]:
         _, _, value = constraint_parts(constraint)
         if not _VALUE.fullmatch(value):
             yield Fault(
-                f"a Swarm takes no value {value or 'that is empty'}: letters, digits, spaces and : - _ . / * ( ) ? + | "
-                "only, without quotes",
+                f"a Swarm does not accept the value {value or '(empty)'}: use only letters, digits, spaces and "
+                ": - _ . / * ( ) ? + |, without quotes",
                 f"Constraints[{index}]",
             )

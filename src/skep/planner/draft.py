@@ -106,7 +106,7 @@ class Draft:
 
     def note_silent(self, sources: Collection[str], detail: str = "") -> None:
         """`a, b do not answer`, and what follows from that."""
-        told = f"{', '.join(sorted(sources))} {'does' if len(sources) == 1 else 'do'} not answer"
+        told = f"{', '.join(sorted(sources))} {'is' if len(sources) == 1 else 'are'} unreachable"
         self.note(NoteKind.SOURCE_SILENT, detail=f"{told}: {detail}" if detail else told)
 
     def wake_in(self, seconds: float) -> None:
@@ -163,7 +163,7 @@ class Draft:
         not_ours = member.foreign and member.life is not Life.GONE and reason is not Reason.REMOVED
         unheard = member.life is Life.DEAD and member.source in self.census.observed.silent
         if is_kept(self.census.desired, member) and reason is not Reason.REMOVED:
-            self.note(NoteKind.HELD, member.id, f"this controller runs on {member.slot}, and leaves it to another one")
+            self.note(NoteKind.HELD, member.id, f"skep runs on {member.slot} and cannot remove its own machine")
             return False
         if not_ours or unheard or member.id in self.census.busy or self.removals >= limit:
             return False
@@ -233,7 +233,7 @@ class Draft:
         if mute:
             self.note_silent(mute)
         elif not self.places.silent and not self.census.pulls:
-            self.note(NoteKind.UNPLACEABLE, detail="no engine that it may run on is free")
+            self.note(NoteKind.UNPLACEABLE, detail="no eligible engine is free")
 
     def backing_off(self, subject: str, kind: ActionKind) -> Failure | None:
         """The failure that forbids this act for now or for good, noted; None where it may be tried."""

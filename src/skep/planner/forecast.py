@@ -18,14 +18,14 @@ from skep.planner.placement import Places
 from skep.planner.replicas import candidates, candidates_as_before
 from skep.planner.restarts import is_exhausted
 
-LEFT_ALONE = "not made again until the spec changes, or retry"
-UNTIL_RESUMED = "left as it is until roll-outs are resumed"
+LEFT_ALONE = "not replaced until you change the spec or use skep workload retry"
+UNTIL_RESUMED = "kept until the rollout is resumed"
 KEPT = "kept for its logs"
 
 
 @dataclass(frozen=True, slots=True)
 class Next:
-    """`text` goes on without a subject: `made again`; empty when nothing is to be expected of it.
+    """`text` goes on without a subject: `replaced`; empty when nothing is to be expected of it.
 
     `at_s` is on the planner's clock, 0 where no time but an event decides. `error`: what went wrong last.
     """
@@ -64,7 +64,7 @@ class Outlook:
             return self._again(entry)
         failed = self._failures.get(member.id)
         if failed is not None:
-            return Next("tried again", failed.retry_s, failed.message)
+            return Next("retried", failed.retry_s, failed.message)
         held = self._held(member)
         if held:
             return Next(f"waits: {held}")
@@ -118,7 +118,7 @@ class Outlook:
         due = max(failures, key=lambda f: f.retry_s, default=None)
         if due is None:
             return Next()
-        return Next("tried again", due.retry_s, due.message) if due.retry_s > self.now_s else Next(error=due.message)
+        return Next("retried", due.retry_s, due.message) if due.retry_s > self.now_s else Next(error=due.message)
 
     def _held(self, member: Member) -> str:
         """What the planner noted of this very member, or of all that are to go."""
@@ -131,18 +131,18 @@ class Outlook:
     def _unheard(self, member: Member) -> Next:
         """W35, W36."""
         if self.observed.partitioned:
-            return Next("left as it is: so many engines are silent that the fault may be on our side")
+            return Next("kept: most engines are unreachable; assuming a network partition")
         if self.desired.removed or not self.desired.numbered:
-            return Next(f"waits until {member.source or 'its source'} answers")
+            return Next(f"waits until {member.source or 'its plugin or engine'} responds")
         lost_s = self.lost_s.get(member.source)
-        return Next("counts as lost, and is replaced", 0.0 if lost_s is None else max(self.now_s, lost_s))
+        return Next("declared lost and replaced", 0.0 if lost_s is None else max(self.now_s, lost_s))
 
     def _opened(self, slot: str) -> Next:
         if self.desired.hold:
             return Next(f"waits: {self.desired.hold}")
         if slot in self._kept_numbers:
             coming = self._of_number(slot)
-            return replace(coming, text=f"{coming.text}, {AS_BEFORE}")
+            return replace(coming, text=f"{coming.text} ({AS_BEFORE})")
         return self._of_number(slot) if self.desired.numbered else self._of_slot(slot)
 
     def _empty(self) -> Sequence[str]:
@@ -203,31 +203,29 @@ class Outlook:
         ended = None if ended is not None and ended.settled and not kept else ended
         why = ended.message if ended else ""
         if self.observed.unlisted:
-            return Next(f"waits until {_names(self.observed.unlisted)} shows what lives there", error=why)
+            return Next(f"waits for the container list of {_names(self.observed.unlisted)}", error=why)
         if ended is not None and is_exhausted(self.desired, ended):
             return Next(LEFT_ALONE, error=why)
         if ended is not None and ended.retry_s > self.now_s:
-            return Next("made again", ended.retry_s, why)
+            return Next("replaced", ended.retry_s, why)
         if refused is not None and refused.retry_s > self.now_s and (refused.settled or not kept):
-            return Next("tried again", refused.retry_s, refused.message)
+            return Next("retried", refused.retry_s, refused.message)
         return self._placed(why, kept)
 
     def _placed(self, why: str, kept: bool) -> Next:
         """What is waited for to find it a place (W32, W34)."""
         places, pulls = Places(self._census, self.now_s), self._census.pulls
         if places.choose(kept) is not None:
-            return Next("made next", error=why)
+            return Next("created next", error=why)
         if pulls:
             due = min(pulls.values(), key=lambda f: (f.retry_s, f.subject))
-            asked = Next(
-                f"its image asked for again on {due.subject}", due.retry_s, of_source(due.subject, due.message)
-            )
-            return asked if due.retry_s > self.now_s else Next("made next", error=asked.error)
+            asked = Next(f"image pull retried on {due.subject}", due.retry_s, of_source(due.subject, due.message))
+            return asked if due.retry_s > self.now_s else Next("created next", error=asked.error)
         if places.will_have_room():
-            return Next("made when another one has left", error=why)
+            return Next("created after another replica is removed", error=why)
         if places.silent:
-            return Next(f"made when {_names(places.silent)} answers", error=why)
-        return Next("made when an engine that it may run on is free", error=why)
+            return Next(f"created when {_names(places.silent)} responds", error=why)
+        return Next("created when an eligible engine is free", error=why)
 
     def _of_numbered(self, member: Member) -> Next:
         if member.life in ENDED:
@@ -243,7 +241,7 @@ class Outlook:
         """W37, W44."""
         if member.health is Health.UNHEALTHY:
             held = self.desired.hold
-            return Next(f"left as it is: {held}") if held else Next("stopped, and made again")
+            return Next(f"kept: {held}") if held else Next("stopped and replaced")
         if member.life is Life.RUNNING and member.health is Health.UNKNOWN:
             return Next("counts as available when its health check passes")
         least_s = proven_s(self.desired) if self._census.outdated else self.desired.limits.min_ready_s or 0.0
@@ -289,20 +287,20 @@ class Outlook:
         if self.desired.paused:
             return Next(UNTIL_RESUMED)
         if self.desired.hold:
-            return Next(f"left as it is: {self.desired.hold}")
+            return Next(f"kept: {self.desired.hold}")
         if member.id in self._awaited:
-            return Next(f"waited for, {AS_BEFORE}")
-        return Next("leaves when another one is available" if member.healthy else "leaves")
+            return Next(f"kept while it starts ({AS_BEFORE})")
+        return Next("removed when a new replica is available" if member.healthy else "removed")
 
     # --- machines ----------------------------------------------------------------------------------------------------
 
     def _of_slot(self, slot: str) -> Next:
         failure = self._census.failure(slot, ActionKind.CREATE)
         if failure is None:
-            return Next("made next")
+            return Next("created next")
         if failure.retry_s > self.now_s:
-            return Next("tried again", failure.retry_s, failure.message)
-        return Next("tried again next", error=failure.message)
+            return Next("retried", failure.retry_s, failure.message)
+        return Next("retried next", error=failure.message)
 
     def _of_machine(self, member: Member) -> Next:
         desired, kinds = self.desired, {n.kind for n in self.plan.notes}
@@ -310,24 +308,24 @@ class Outlook:
             return Next("removed")
         if is_sick(desired, member):
             restricted = NoteKind.REMEDIATION_RESTRICTED in kinds
-            return Next("left as it is: too many are unhealthy at once") if restricted else Next("replaced in its turn")
+            return Next("kept: too many machines are unhealthy") if restricted else Next("queued for replacement")
         if not is_current(desired, member):
             return self._of_old_machine(kinds)
         if member.drift:
-            return Next("mended in place")
+            return Next("repaired in place")
         if member.sick_s > 0:
             at_s = self.look_s + patience_left_s(desired, member)
-            return Next("replaced unless it gets well", at_s)
+            return Next("replaced if still unhealthy", at_s)
         return Next()
 
     def _of_old_machine(self, kinds: set[NoteKind]) -> Next:
         if self.desired.in_place:
-            return Next("changed in place")
+            return Next("updated in place")
         if self.desired.paused:
             return Next(UNTIL_RESUMED)
         if NoteKind.ROLL_REFUSED in kinds:
-            return Next("left as it is: the new spec is refused")
-        return Next("replaced in its turn")
+            return Next("kept: the new spec is refused")
+        return Next("queued for replacement")
 
 
 def _names(sources: Sequence[str] | frozenset[str]) -> str:

@@ -54,9 +54,9 @@ def _stops(view: View) -> Iterator[str]:
             continue
         sick = member.life is Life.RUNNING and member.health is Health.UNHEALTHY
         if not view.desired.numbered or not sick or action.reason is not Reason.UNHEALTHY:
-            yield f"{member.id} is to be stopped, and nothing says that it must be"
+            yield f"{member.id} would be stopped without a reason"
         if member.foreign:
-            yield f"{member.id} was not made by skep and is to be stopped"
+            yield f"{member.id} was not created by skep and would be stopped"
 
 
 def _numbers(view: View) -> Iterator[str]:
@@ -67,13 +67,13 @@ def _numbers(view: View) -> Iterator[str]:
     held |= {e.slot for e in view.creating}
     for slot, count in Counter(a.slot for a in view.creates).items():
         if slot is None or not slot.isdecimal():
-            yield f"{slot} is no number"
+            yield f"{slot} is not a number"
         if count > 1 or slot in held:
             yield f"slot {slot} would be filled twice"
         if slot in view.desired.done:
             yield f"slot {slot} has completed and would be filled again"
     for slot in {a.slot for a in view.creates if _is_over(view, a)}:
-        yield f"slot {slot} ended too often and would be filled again"
+        yield f"slot {slot} has no restart attempts left and would be filled again"
 
 
 def _is_over(view: View, action: Action) -> bool:
@@ -93,13 +93,13 @@ def _sources(view: View) -> Iterator[str]:
     held.update(a.source for a in view.creates)
     for source in {a.source for a in view.creates}:
         if source not in view.desired.sources:
-            yield f"{source or 'nowhere'} is no place to make anything"
+            yield f"{source or '(none)'} is not an eligible engine"
         elif source in seen.silent or source in seen.lost:
-            yield f"{source} does not answer and something is to be made there"
+            yield f"{source} is unreachable and would get a new replica"
         if most and held[source] > most:
-            yield f"there would be {held[source]} on {source}, and at most {most} have room"
+            yield f"there would be {held[source]} on {source}, and the limit is {most}"
     if view.creates and seen.unlisted:
-        yield "something is to be made, and nobody knows what lives on a source that is silent"
+        yield "a replica would be created before every engine has listed its containers"
 
 
 def _batches(view: View) -> Iterator[str]:
@@ -113,7 +113,7 @@ def _batches(view: View) -> Iterator[str]:
     streak, begun = 0 if failed else view.ledger.streak + made, _paced(view)
     most = next((size for least, size in ((15, begun), (7, 8), (3, 4), (1, 2)) if streak >= least), 1)
     if begun > most:
-        yield f"{begun} would be made at once after {streak} that went well"
+        yield f"{begun} would be created at once after {streak} successful creations"
     if pending and begun and streak < 15:
         yield "a batch would begin before the last one has ended"
 
@@ -135,7 +135,7 @@ def _pulls(view: View) -> Iterator[str]:
     asked = (a.source for a in view.creates if not a.fingerprint or pulls.get(a.source))
     for source, count in Counter(asked).items():
         if source in pulls and count + tries[source] > 1:
-            yield f"{source} could not get the image and would be asked for it {count + tries[source]} times at once"
+            yield f"{source} could not pull the image and would retry {count + tries[source]} times at once"
 
 
 PROVEN_S = 2.0
@@ -154,7 +154,7 @@ def _proofs(view: View) -> Iterator[str]:
     proven = any(m.well_s >= least_s for m in going)
     sure = sum(m.well_s >= least_s or (not proven and not view.is_current(m)) for m in left)
     if sure < desired.size - desired.max_unavailable:
-        yield f"{going[0].id} is to go, and of those that are left only {sure} have proven that they serve"
+        yield f"{going[0].id} would be removed, and only {sure} have proven to be available"
 
 
 def _as_before(view: View) -> Iterator[str]:
@@ -162,14 +162,14 @@ def _as_before(view: View) -> Iterator[str]:
     more than that. Who is late is not known here: then they may be made, and need not."""
     made = [a for a in view.creates if a.fingerprint]
     if any(a.fingerprint != view.desired.settled for a in made):
-        yield "something is to be made of a template that nobody asked for, nor all ever followed"
+        yield "a replica would be created from neither the desired nor the previous template"
     missing = _missing_as_before(view)
     if len(made) > missing:
-        yield f"{len(made)} are to be made as before the roll, and {missing} are missing"
+        yield f"{len(made)} would be created from the previous template, and {missing} are missing"
     left, total = missing - len(made), len(view.staying) + len(view.promised) + len(view.creates)
     is_new = len(view.creates) > len(made) and _is_there_any_settled(view)
     if is_new and left > 0 and total + left > view.desired.size + view.desired.max_surge:
-        yield f"{left} are to be made as before the roll, and new ones would take their room"
+        yield f"{left} are needed from the previous template, and new ones would take their room"
 
 
 def _missing_as_before(view: View) -> int:
@@ -209,7 +209,7 @@ def _graves(view: View) -> Iterator[str]:
     used |= {e.slot for e in view.promised} | {a.slot for a in view.creates} | view.desired.done
     for slot, member in last.items():
         if member.id in buried and slot in used:
-            yield f"{member.id} is to be removed, and it is the last that ended of slot {slot}"
+            yield f"{member.id} would be removed, but is the last exited container of slot {slot}"
 
 
 def _due(view: View, last: dict[str, Member]) -> set[str]:
@@ -231,7 +231,7 @@ def _dead_ends(view: View) -> Iterator[str]:
     for action in view.plan.actions:
         member = view.by_id.get(action.member)
         if member is not None and member.life is Life.DEAD and action.kind not in REMOVALS:
-            yield f"{member.id} has ended, and something else than its removal is to be done"
+            yield f"{member.id} has exited and can only be removed"
 
 
 NUMBERED_RULES = (_stops, _numbers, _sources, _batches, _pulls, _proofs, _as_before, _graves, _dead_ends)
@@ -263,7 +263,7 @@ def _subjects(view: View) -> Iterator[str]:
         if seen is None:
             yield f"{member} was not seen"
         elif member in under_way or (seen.request and seen.request in creating):
-            yield f"something is under way on {member}"
+            yield f"another action is under way on {member}"
         if count > 1:
             yield f"{member} is acted on {count} times"
     for action in view.plan.actions:
@@ -274,15 +274,15 @@ def _subjects(view: View) -> Iterator[str]:
 def _silence(view: View) -> Iterator[str]:
     """Unknown is not absent (architecture.md)."""
     if EVERYTHING in view.observed.silent and view.plan.actions:
-        yield "nothing is known of the members, and still something is to be done"
+        yield "the plan has actions although the members could not be listed"
     for action in view.plan.actions:
         member = view.by_id.get(action.member)
         if member is not None and (member.life is Life.UNKNOWN or member.source in view.observed.silent):
-            yield f"{member.id} is to be acted on, and its source is silent"
+            yield f"{member.id} would be acted on while its source is unreachable"
     if HEALTH in view.observed.silent and not view.desired.removed:
         for member in view.taken:
             if member.life is Life.RUNNING:
-                yield f"{member.id} is to be removed, and nobody can say how it is"
+                yield f"{member.id} would be removed while its health is unknown"
 
 
 def _drains(view: View) -> Iterator[str]:
@@ -293,7 +293,7 @@ def _drains(view: View) -> Iterator[str]:
     if not drained or not most:
         return
     if view.desired.hold_drain:
-        yield f"{drained[0]} is to be drained in spite of a hold"
+        yield f"{drained[0]} would be drained in spite of a hold"
     under_way = sum(e.kind is ActionKind.DRAIN for e in view.ledger.entries)
     if under_way + len(drained) > most:
         yield f"{under_way + len(drained)} would be drained at once, and at most {most} may be"
@@ -304,7 +304,7 @@ def _own(view: View) -> Iterator[str]:
     own = "" if view.desired.removed else view.desired.own
     for member in view.taken:
         if own and member.slot == own and member.life is Life.RUNNING:
-            yield f"{member.id} is to be removed, and this controller runs on it"
+            yield f"{member.id} would be removed, but this controller runs on it"
 
 
 def _ceiling(view: View) -> Iterator[str]:
@@ -322,7 +322,7 @@ def _ceiling(view: View) -> Iterator[str]:
         *(a for a in view.creates if a.fingerprint),
     ]
     if total > view.desired.size and not to_roll:
-        yield f"there would be {total} of {view.desired.size}, and there is nothing to roll"
+        yield f"there would be {total} of {view.desired.size}, and none is outdated"
     under_way = len(view.creating) + len(view.creates)
     if under_way > view.desired.limits.parallel:
         yield f"{under_way} creations at once are more than {view.desired.limits.parallel}"
@@ -349,11 +349,11 @@ def _victims(view: View) -> Iterator[str]:
     surplus = {a.member for a in view.removals if a.reason in (Reason.SURPLUS, Reason.SUPERSEDED)} - overtaken
     too_many = max(0, len(view.alive) - view.desired.size)
     if len(surplus) > too_many:
-        yield f"{len(surplus)} would go as surplus, and there are {too_many} too many"
+        yield f"{len(surplus)} would be removed as surplus, and there are {too_many} too many"
     others = [m.id for m in view.alive if not m.healthy and m.life is not Life.UNKNOWN]
     healthy = [m.id for m in view.alive if m.id in surplus and m.healthy]
     if len(healthy) > max(0, too_many - len(others)):
-        yield f"{healthy[0]} is healthy and would go before {', '.join(others)}"
+        yield f"{healthy[0]} is healthy and would be removed before {', '.join(others)}"
 
 
 def _reasons(view: View) -> Iterator[str]:
@@ -368,15 +368,15 @@ def _reasons(view: View) -> Iterator[str]:
 
 def _unreasonable(view: View, action: Action, member: Member) -> Iterator[str]:
     if action.reason is Reason.UNHEALTHY and member.healthy:
-        yield f"{member.id} is to go as unhealthy, and it is healthy"
+        yield f"{member.id} would be removed as unhealthy, but is healthy"
     if action.reason is Reason.OUTDATED and view.is_current(member):
-        yield f"{member.id} is to go as outdated, and it is not"
+        yield f"{member.id} would be removed as outdated, but is up to date"
     if action.reason is Reason.DEAD and member.life not in (Life.GONE, Life.DEAD) and not _gave_up(view, member):
-        yield f"{member.id} is to go as dead, and it might be started"
+        yield f"{member.id} would be removed as dead, but might be started"
     if view.desired.hold and action.reason in (Reason.UNHEALTHY, Reason.OUTDATED):
-        yield f"{member.id} is to be replaced, and nothing may be created"
+        yield f"{member.id} would be replaced while creation is on hold"
     if member.foreign and member.life is not Life.GONE and not view.desired.removed:
-        yield f"{member.id} was not made by skep and is to be removed"
+        yield f"{member.id} was not created by skep and would be removed"
 
 
 def _gave_up(view: View, member: Member) -> bool:
@@ -393,15 +393,15 @@ def _gave_up(view: View, member: Member) -> bool:
 def _removal_of_the_key(view: View) -> Iterator[str]:
     """W5: nothing is made for what is being removed; and nothing is removed that is wanted."""
     if view.desired.removed and any(a.kind not in REMOVALS for a in view.plan.actions):
-        yield "the key is being removed, and something else than a removal is to be done"
+        yield "the object is being deleted, but the plan has actions other than removals"
     for action in view.plan.actions:
         if action.reason is Reason.REMOVED and not view.desired.removed:
-            yield f"{action.member} is to be removed with its key, which stays"
+            yield f"{action.member} would be removed with its object, which was not deleted"
     moves = [a for a in view.plan.actions if a.kind is ActionKind.UPDATE and a.reason is Reason.OUTDATED]
     if view.desired.hold and (view.creates or moves):
-        yield "something is to be created or moved to the new spec in spite of a hold"
+        yield "a member would be created or updated in spite of a hold"
     if view.desired.removed and view.desired.hold_removal and view.removals:
-        yield "something is to be removed in spite of a hold"
+        yield "a member would be removed in spite of a hold"
 
 
 def _pauses(view: View) -> Iterator[str]:
@@ -409,7 +409,7 @@ def _pauses(view: View) -> Iterator[str]:
     if view.desired.paused and not view.desired.in_place:
         for action in view.plan.actions:
             if action.reason is Reason.OUTDATED:
-                yield f"{action.kind} {action.member or action.slot or 'one'} is part of a roll, and that is paused"
+                yield f"{action.kind} {action.member or action.slot or 'a member'} is part of a paused rollout"
 
 
 def _slots(view: View) -> Iterator[str]:
@@ -418,7 +418,7 @@ def _slots(view: View) -> Iterator[str]:
         return
     if view.desired.slots is None:
         if any(a.slot is not None for a in view.creates):
-            yield "cattle have no slots"
+            yield "a group without logical IDs has no slots"
         return
     taken = Counter(m.slot for m in view.observed.members) + Counter(e.slot for e in view.promised)
     for slot, count in Counter(a.slot for a in view.creates).items():
@@ -442,7 +442,7 @@ def _managers(view: View) -> Iterator[str]:
         yield from _majority(action, members)
         yield from _spare(desired, action, members)
     if view.creates and any(not m.healthy for m in view.observed.members):
-        yield "a manager would be added while another does not answer"
+        yield "a manager would be added while another is unreachable"
 
 
 def _majority(action: Action, members: list[Member]) -> Iterator[str]:
@@ -461,7 +461,7 @@ def _spare(desired: Desired, action: Action, members: list[Member]) -> Iterator[
         return
     silent = [m.id for m in members if not m.healthy]
     if silent:
-        yield f"{action.member} answers and would go while {silent[0]} does not"
+        yield f"{action.member} would be removed while {silent[0]} is unreachable"
     to_one = desired.size == 1 and action.reason is Reason.SURPLUS
     rest = len(members) - 1
     if rest < rest // 2 + 2 and not to_one and not desired.max_unavailable:

@@ -31,32 +31,32 @@ CONTAINER_ID_SHOWN = 12
 """As `docker ps` shows it."""
 
 _WHY = {
-    Reason.MISSING: "one is missing",
-    Reason.DEAD: "it is gone for good",
-    Reason.STOPPED: "it does not run",
-    Reason.SURPLUS: "there are more than asked for",
-    Reason.UNHEALTHY: "it has been unhealthy for too long",
+    Reason.MISSING: "missing",
+    Reason.DEAD: "gone, or cannot be started",
+    Reason.STOPPED: "not running",
+    Reason.SURPLUS: "more than the desired count",
+    Reason.UNHEALTHY: "unhealthy for too long",
     Reason.OUTDATED: "the spec has changed",
-    Reason.SUPERSEDED: "a newer spec has overtaken it",
-    Reason.REMOVED: "its spec was removed",
-    Reason.DRIFTED: "it was changed from outside",
+    Reason.SUPERSEDED: "superseded by a newer spec",
+    Reason.REMOVED: "the spec was deleted",
+    Reason.DRIFTED: "changed outside skep",
 }
 
-TRIED_AGAIN = "the spec is as before: what failed is tried again"
+TRIED_AGAIN = "the spec is unchanged; failed actions are retried"
 
-_ENDED = "it has ended, and its number has a later one or none"
+_ENDED = "exited, no longer needed for its logs"
 """Of a container (Reason.DEAD): its engine still has it."""
 
-AS_BEFORE = "as before the roll, of which nothing is available yet"
+AS_BEFORE = "from the previous template: no new replica is available yet"
 """What is made of the settled template, and why."""
 
-_ADOPTED = "it exists already"
+_ADOPTED = "already exists"
 
-_INCOMPLETE = "it lacks what Images names, or has another build of it"
+_INCOMPLETE = "an image listed in Images is missing or outdated"
 """Of a machine (Reason.DRIFTED): the spec may have changed, or an image on this host."""
 
-_LEFT_SO = "the Swarm left it so"
-_RENEWED = "this host was logged in anew"
+_LEFT_SO = "the Swarm does not repair this by itself"
+_RENEWED = "this host's credentials have changed"
 
 _ACTION_VERBS = {
     ActionKind.CREATE: "create",
@@ -71,19 +71,19 @@ _ACTION_VERBS = {
 _NOTES = {
     NoteKind.HELD: "waiting",
     NoteKind.WAITING_FOR_QUORUM: "waiting for the managers' quorum",
-    NoteKind.PAUSED: "the roll-out is paused",
-    NoteKind.ROLL_REFUSED: "the newest spec can't be carried out",
+    NoteKind.PAUSED: "the rollout is paused",
+    NoteKind.ROLL_REFUSED: "the latest spec cannot be rolled out",
     NoteKind.REVISION_FAILED: "this release failed (apply another, or use skep workload rollback or retry)",
-    NoteKind.REMEDIATION_RESTRICTED: "too many are unhealthy at once, so none is replaced",
-    NoteKind.SOURCE_SILENT: "waiting for an answer",
-    NoteKind.BACKING_OFF: "will be tried again",
-    NoteKind.CRASH_LOOPING: "it ends again and again",
-    NoteKind.RETRIES_EXHAUSTED: "it ended too often and is left alone until the spec changes, or retry",
-    NoteKind.UNPLACEABLE: "there is nowhere to make it",
-    NoteKind.PROGRESS_DEADLINE_EXCEEDED: "it comes no closer to its spec",
-    NoteKind.JOB_FAILED: "it failed and is not tried again until the spec changes, or retry",
-    NoteKind.IMAGE_PULL_FAILED: "it could not get the image",
-    NoteKind.PARTITION_SUSPECTED: "so many fell silent at once that the fault may be on our side",
+    NoteKind.REMEDIATION_RESTRICTED: "replacement is suspended because too many machines are unhealthy",
+    NoteKind.SOURCE_SILENT: "waiting for a response",
+    NoteKind.BACKING_OFF: "will be retried",
+    NoteKind.CRASH_LOOPING: "container keeps exiting",
+    NoteKind.RETRIES_EXHAUSTED: "no restart attempts left (change the spec, or use skep workload retry)",
+    NoteKind.UNPLACEABLE: "cannot place a replica",
+    NoteKind.PROGRESS_DEADLINE_EXCEEDED: "the rollout has stalled",
+    NoteKind.JOB_FAILED: "the job failed (change the spec, or use skep workload retry)",
+    NoteKind.IMAGE_PULL_FAILED: "could not pull the image",
+    NoteKind.PARTITION_SUSPECTED: "most engines became unreachable at once; assuming a network partition",
 }
 
 _OF_NUMBERS = frozenset({NoteKind.CRASH_LOOPING, NoteKind.RETRIES_EXHAUSTED, NoteKind.JOB_FAILED})
@@ -99,7 +99,7 @@ _PHASES = {
     Phase.DEMOTE: "demoting",
     Phase.REMOVED: "removing it from the cluster",
     Phase.DESTROYED: "destroying",
-    Phase.AWAITED: "done, waiting to see it",
+    Phase.AWAITED: "done, waiting for confirmation",
 }
 
 
@@ -113,7 +113,7 @@ def explain(plan: Plan) -> tuple[str, ...]:
 
 
 def explain_action(kind: Kind, action: Action) -> str:
-    """`create machine 10.20.0.10: one is missing`."""
+    """`create machine 10.20.0.10: missing`."""
     subject = _subject(kind, action)
     what = f" ({', '.join(action.detail)})" if action.detail else ""
     return f"{_ACTION_VERBS[action.kind]} {subject}: {_why(kind, action)}{what}"
@@ -130,7 +130,7 @@ def _why(kind: Kind, action: Action) -> str:
         return _RENEWED
     if kind is Kind.WORKLOAD and action.source and action.reason is Reason.DEAD:
         return _ENDED
-    return f"{_WHY[action.reason]}, {AS_BEFORE}" if action.fingerprint else _WHY[action.reason]
+    return f"{_WHY[action.reason]} ({AS_BEFORE})" if action.fingerprint else _WHY[action.reason]
 
 
 def explain_note(note: Note, name: str = "") -> str:
@@ -161,7 +161,7 @@ def explain_retry(note: Note, ahead_s: float, name: str = "") -> str:
 def explain_field(field: FieldView) -> str:
     """`Image web:1 -> web:2`; of a secret value only that it is another: `Env.TOKEN changed`."""
     if field.field == "Env":
-        return "Env in another order"
+        return "Env reordered"
     if field.secret:
         return f"{field.field} {field.change}"
     old, new = _around_the_difference(field.old, field.new)
@@ -257,8 +257,8 @@ def _told(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> News:
 def _ended(failure: Failure, now_s: float) -> News:
     if failure.kind is not ActionKind.START:
         return News("Failed", f"creation on {failure.subject}: {failure.message}")
-    times = f", {failure.count} times in a row" if failure.count > 1 else ""
-    return News("Ended", f"container {failure.subject} ended{times}: {failure.message}; {_next(failure, now_s)}")
+    times = f" ({failure.count} times in a row)" if failure.count > 1 else ""
+    return News("Ended", f"container {failure.subject}: {failure.message}{times}; {_next(failure, now_s)}")
 
 
 def _failed(kind: Kind, failure: Failure, now_s: float) -> News:
@@ -278,7 +278,7 @@ def _of(kind: Kind, failure: Failure) -> str:
 
 def _next(failure: Failure, now_s: float) -> str:
     seconds = failure.retry_s - now_s
-    return f"again in {seconds:.0f} s" if seconds >= 1 else "again at once"
+    return f"retrying in {seconds:.0f} s" if seconds >= 1 else "retrying now"
 
 
 def _available(before: Record, after: Record) -> Iterator[News]:
@@ -286,7 +286,11 @@ def _available(before: Record, after: Record) -> Iterator[News]:
     now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)
     if was is not None and now is not None and was.status != now.status:
         away = next((c.message for c in after.conditions if c.type is ConditionType.UNREACHABLE and c.status), "")
-        seen = now.message if now.message == UNSEEN else f"{now.message} {'are known to serve' if away else 'serve'}"
+        seen = (
+            now.message
+            if now.message == UNSEEN
+            else f"{now.message} {'known to be available' if away else 'available'}"
+        )
         yield News("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)
 
 
@@ -312,10 +316,10 @@ BLIND = "without a HealthCheck "
 """Nobody knows then when a replica serves."""
 
 MADE_ANEW = (
-    "a Swarm can't change the Mode of a service: it is removed and created again, and all its replicas are away until "
-    "the new ones run"
+    "a Swarm can't change the Mode of a service: the service is removed and created again, and is unavailable until "
+    "the new replicas run"
 )
-EVERYWHERE = ", one on each node that fits"
+EVERYWHERE = ", one on each eligible node"
 
 
 def pace(spec: WorkloadSpec) -> str:
@@ -337,8 +341,8 @@ def pace_on_engines(spec: WorkloadSpec) -> str:
 def _of_one(spec: WorkloadSpec) -> str:
     if update_config(spec)["Order"] == "stop-first":
         why = f", since both would {clash_of(spec)}" if clash_of(spec) else ""
-        return f"the one replica is stopped before its successor starts, and away meanwhile{why}"
-    return "" if has_health_check(spec) else f"{BLIND}the one replica is away while its successor starts"
+        return f"expect downtime: the only replica is stopped before its successor starts{why}"
+    return "" if has_health_check(spec) else f"{BLIND}the workload is unavailable while its only replica is replaced"
 
 
 def _of_many(spec: WorkloadSpec) -> str:
@@ -350,5 +354,5 @@ def _of_many(spec: WorkloadSpec) -> str:
     return f"{'' if has_health_check(spec) else BLIND}{number} {many} replaced at a time{later}"
 
 
-UNSEEN = "no service of it is seen"
+UNSEEN = "no service found"
 """How many are wanted of it is told by the service, so that there is nothing to count without one."""

@@ -35,10 +35,10 @@ def may_remove_reachable(reachable: int, members: int, target: int, *, overridde
 
 CHANGES = REMOVALS | {ActionKind.CREATE}
 
-_NO_SPARE = "would leave no spare; Updating.MaxUnavailable: 1 takes that risk on purpose"
+_NO_SPARE = "would leave no spare for the quorum; set Updating.MaxUnavailable to 1 to accept that risk"
 """All managers answer and nothing is under way: this is so until people change the spec (N4)."""
 
-_ONLY_ONE = "it is the only manager: without it the Swarm would be lost"
+_ONLY_ONE = "removing the only manager would destroy the Swarm"
 """N30."""
 
 
@@ -63,7 +63,7 @@ def _why_not(census: Census, drafted: Sequence[Action], action: Action) -> str:
 def _creation_refusal(census: Census) -> str:
     """N2, N3, N6: a manager is added only to managers that all answer, and to none at all."""
     if census.gone:
-        return "a manager without a machine leaves the Swarm first"
+        return "a manager whose machine is gone must be removed from the Swarm first"
     missing = [m.id for m in (*census.staying, *census.leaving) if not m.healthy]
     return f"waiting for {', '.join(missing)} to be reachable" if missing else ""
 

@@ -83,7 +83,8 @@ def _is_hindered(draft: Draft) -> bool:
         draft.note_hold()
     unshown = draft.census.observed.unlisted - draft.census.observed.silent
     if unshown:
-        draft.note(NoteKind.HELD, detail=f"what is missed may be on {', '.join(sorted(unshown))} and not show yet")
+        names = ", ".join(sorted(unshown))
+        draft.note(NoteKind.HELD, detail=f"missing containers may still exist on {names}; the list is not up to date")
     return bool(hold or draft.census.observed.unlisted)
 
 
@@ -123,7 +124,7 @@ def tell(draft: Draft) -> None:
     _tell_of_pulls(draft)
     if census.observed.partitioned:
         silent = ", ".join(sorted(census.observed.silent))
-        draft.note(NoteKind.PARTITION_SUSPECTED, detail=f"none of {silent} is replaced")
+        draft.note(NoteKind.PARTITION_SUSPECTED, detail=f"containers on {silent} are not replaced")
     if census.observed.silent:
         words = (census.observed.why, _unheard(census))
         draft.note_silent(census.observed.silent, "; ".join(text for text in words if text))
@@ -144,14 +145,14 @@ def tell_of_left(draft: Draft) -> None:
     """Why a removed key stays: what lives on a source that is lost or silent comes back with it (W35)."""
     away = draft.census.observed.silent | draft.census.observed.lost
     if away:
-        until = "it is back, or is taken" if len(away) == 1 else "they are back, or are taken"
-        draft.note_silent(away, f"what is left there can't be removed until {until} out of the settings")
+        until = "the engine responds or is" if len(away) == 1 else "the engines respond or are"
+        draft.note_silent(away, f"the deletion cannot finish until {until} removed from the settings")
 
 
 def _unheard(census: Census) -> str:
     """Where nobody knows what lives on a source, anything that is missed may be there."""
     unlisted = ", ".join(sorted(census.observed.unlisted))
-    return f"what is missed may live on {unlisted}, which never answered yet" if unlisted else ""
+    return f"missing containers may still exist on {unlisted} (no response since skep started)" if unlisted else ""
 
 
 def bury(draft: Draft) -> None:

@@ -68,10 +68,10 @@ def tell_late(draft: Draft) -> None:
 def standstill(census: Census, progress: Progress) -> str:
     """How far it has come, since when it comes no further, and what is in the way."""
     limit_s = census.desired.limits.progress_s
-    told = f"for {limit_s:g} s {progress.updated} are updated, {progress.outdated} old and {progress.available} serve"
+    counts = f"{progress.updated} updated, {progress.outdated} outdated, {progress.available} available"
     failed = sorted((f for f in census.ledger.failures if f.count and f.message), key=lambda f: (-f.count, f.subject))
     why = [f.message for f in failed] or [m.detail for m in census.staying if not m.healthy and m.detail]
-    return "; ".join([told, *why[:1]])
+    return "; ".join([f"no progress for {limit_s:g} s ({counts})", *why[:1]])
 
 
 def create_new(draft: Draft) -> None:
@@ -100,7 +100,7 @@ def _may_roll(draft: Draft) -> bool:
     if is_refused(desired):
         draft.note(NoteKind.ROLL_REFUSED, detail="the only manager can't be replaced without losing the Swarm")
     elif not _is_known(draft):
-        draft.note(NoteKind.SOURCE_SILENT, detail="no roll while healths are unknown")
+        draft.note(NoteKind.SOURCE_SILENT, detail="the rollout cannot continue while health is unknown")
     elif desired.hold:
         draft.note_hold()
     else:
@@ -167,7 +167,7 @@ def _refused(census: Census) -> str:
     if not census.desired.in_place or census.ledger.applied != census.desired.fingerprint:
         return ""
     undone = [m for m in census.staying if m.rolled_back]
-    return f"the Swarm stopped it: {undone[0].detail or 'a task failed'}" if undone else ""
+    return f"the Swarm stopped the rollout: {undone[0].detail or 'a task failed'}" if undone else ""
 
 
 def _too_many(census: Census, progress: Progress) -> str:
@@ -187,4 +187,4 @@ def _late(census: Census, progress: Progress, now_s: float) -> str:
     """W46. Where nothing was to be replaced there is no roll, and nothing to go back to."""
     if not progress.to_replace or census.late_in_s(now_s):
         return ""
-    return f"no progress {standstill(census, progress)}"
+    return standstill(census, progress)
