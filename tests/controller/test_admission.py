@@ -24,7 +24,7 @@ def test_what_a_swarm_refuses_is_refused_with_its_place() -> None:
 
 def test_the_managers_may_come_with_the_workload() -> None:
     async def body() -> None:
-        with pytest.raises(InvalidError, match=r"Name: a service's name on a Swarm"):
+        with pytest.raises(InvalidError, match=r"Name: a Swarm service name"):
             await Desk().apply(managers(1), workload("my.app"))
 
     run(body)
@@ -50,7 +50,7 @@ def test_the_whole_controller_knows_of_what_kind_a_cluster_is() -> None:
         sim = simulation(1)
         async with sim.running():
             await sim.apply(managers(1))
-            with pytest.raises(InvalidError, match=r"Name: a service's name on a Swarm"):
+            with pytest.raises(InvalidError, match=r"Name: a Swarm service name"):
                 await sim.apply(workload("my.app"))
 
     run(body)

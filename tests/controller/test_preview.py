@@ -97,7 +97,7 @@ def test_what_engines_can_not_do_is_shown_and_no_creation() -> None:
     async def body(bench: Bench) -> None:
         shown = await bench.plan(replace(WEB, secrets=(FileRef("key"),)))
         assert shown.actions == ()
-        told = "the newest spec can't be carried out: Secrets: only Swarm mode keeps secrets"
+        told = "the latest spec cannot be rolled out: Secrets: only Swarm mode keeps secrets"
         assert [note.partition(";")[0] for note in shown.notes] == [told]
 
     benched(body)

@@ -52,7 +52,7 @@ CHANGES: list[tuple[str, Spec, Spec, tuple[str, ...]]] = [
     ("an empty label", ONE, replace(ONE, labels=(("a", ""),)), ('Labels.a none -> ""',)),
     ("a label with a login", ONE, replace(ONE, labels=(("db", "pg://ann:x@db"),)), ("Labels.db added",)),
     ("a label of two lines", replace(ONE, labels=(("a", "1\n2"),)), ONE, ('Labels.a "1\\n2" -> none',)),
-    ("the order of Env", ONE, WorkloadSpec("web", "web:1", 3, env=ONE.env[::-1]), ("Env in another order",)),
+    ("the order of Env", ONE, WorkloadSpec("web", "web:1", 3, env=ONE.env[::-1]), ("Env reordered",)),
     ("a group's size", _group(1, "a"), _group(2, "a"), ("Properties.Allocation.Size 1 -> 2",)),
     (
         "its properties",

@@ -100,13 +100,13 @@ def test_the_only_cluster_need_not_be_named() -> None:
 @pytest.mark.parametrize(
     ("made_on", "kinds", "words"),
     [
-        ("", [WORKER], "cluster lab names only workers of a Swarm (e0): name its managers instead"),
-        ("", [PLAIN, MANAGER], "e0 is an engine of its own, e1 is a manager of Swarm swarm-1; make a cluster of each"),
+        ("", [WORKER], "cluster lab lists only workers of a Swarm (e0): list the managers instead"),
+        ("", [PLAIN, MANAGER], "e0 is a plain Engine, e1 is a manager of Swarm swarm-1; put them in separate clusters"),
         ("engine", [MANAGER], "cluster lab was of kind engine when this workload was made and is swarm now"),
         ("engine", [CLASSIC], "cluster lab was of kind engine when this workload was made and is classic now"),
         ("swarm", [PLAIN], "cluster lab was of kind swarm when this workload was made and is engine now"),
         ("engine", [PLAIN, MANAGER], "the endpoints of cluster lab don't belong together"),
-        ("swarm", [WORKER], "cluster lab names only workers"),
+        ("swarm", [WORKER], "cluster lab lists only workers"),
     ],
 )
 def test_what_does_not_fit_is_held_with_what_to_do(

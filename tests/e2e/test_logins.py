@@ -67,7 +67,7 @@ def test_a_renewed_login_reaches_a_swarm_and_restarts_nothing() -> None:
             before = running(engine)
             with registry_with(engine, "second"), phase("a login is renewed: until the Swarm pulls with it"):
                 skep.log_in("second")
-                eventually(lambda: "logged in anew" in skep.run("logs", "web"), True)
+                eventually(lambda: "credentials have changed" in skep.run("logs", "web"), True)
                 skep.await_converged()
                 assert running(engine) == before
                 engine.docker("rm", "-f", *before)

@@ -182,7 +182,7 @@ def test_three_managers_that_can_t_be_rolled_are_told_so_at_once_for_nothing_but
             (view,) = await sim.views()
             state = state_of(as_json(view))
             assert (state.word, state.final) == ("Refused", True)
-            assert "would leave no spare; Updating.MaxUnavailable: 1 takes that risk" in state.detail
+            assert "would leave no spare for the quorum; set Updating.MaxUnavailable to 1" in state.detail
             assert [e.reason for e in await core.events(0, 0.0, str(MANAGERS))].count("RollRefused") == 1
             await sim.apply(sized("1GiB", 10, 11, 12))
             await sim.converged(1000)

@@ -182,7 +182,7 @@ def test_w35_f10_what_a_node_that_is_away_runs_is_made_elsewhere_and_the_surplus
         away = site.hosts[0]
         kept = site.on(away)
         away.cut(300)
-        await site.bed.until(lambda: _silent(site), f"waiting for an answer: {away.name} does not answer")
+        await site.bed.until(lambda: _silent(site), f"waiting for a response: {away.name} is unreachable")
         assert await site.serving(but=away) == 6 - kept
         await site.bed.until(lambda: site.serving(but=away), 6)
         Fewest(site.sim.world, "web", 6)

@@ -216,7 +216,7 @@ def test_who_asks_for_a_fresh_reading_sees_what_no_event_tells() -> None:
         assert (fresh.ready, fresh.converged) == (4, False)
         await sim.converged(60)
         told = [e for e in await sim.core.events(0, 0, "workload/web") if e.reason in ("Unavailable", "Available")]
-        assert [e.message for e in told][-2:] == ["4 of 5 serve", "5 of 5 serve"]
+        assert [e.message for e in told][-2:] == ["4 of 5 available", "5 of 5 available"]
 
     simulated(body)
 

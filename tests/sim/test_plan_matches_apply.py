@@ -113,7 +113,7 @@ def test_another_mode_is_told_to_cost_all_containers_of_the_service() -> None:
     async def body(sim: Simulation) -> None:
         assert sim.core is not None
         (plan,) = await sim.core.plan(_files(everywhere))
-        assert any("it is removed and created again" in note for note in plan.notes)
+        assert any("the service is removed and created again" in note for note in plan.notes)
         assert await _planned_and_applied(sim, everywhere) == "remove 4 container"
         assert await _planned_and_applied(sim, WEB) == "replace 4 container"
 
