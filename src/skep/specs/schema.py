@@ -4,6 +4,7 @@ import types
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
+from functools import cache
 from typing import Annotated, ClassVar, TypeVar, Union, get_args, get_origin
 
 from pydantic import BaseModel, ConfigDict, ValidationError
@@ -182,31 +183,37 @@ _NATIVE = {tuple: Shape.LIST, dict: Shape.OBJECT}
 
 
 @dataclass(frozen=True, slots=True)
-class _Form:
+class Form:
     """What a field's annotation asks of the tree."""
 
     model: "type[Properties] | None" = None
-    inner: "_Form | None" = None
+    inner: "Form | None" = None
     native: Shape | None = None
     short: Short | None = None
     opaque: bool = False
 
 
-def _form(annotation: object, metadata: tuple[object, ...] = ()) -> _Form:
+@cache
+def forms(model: type[Properties]) -> Mapping[str, Form]:
+    """The form of each field of a schema, by Python name and in order."""
+    return {name: _form(info.annotation, tuple(info.metadata)) for name, info in model.model_fields.items()}
+
+
+def _form(annotation: object, metadata: tuple[object, ...] = ()) -> Form:
     origin, args = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
         return _form(args[0], args[1:] + metadata)
     if origin in (Union, types.UnionType):
         kept = [arg for arg in args if arg is not type(None)]
-        return _form(kept[0], metadata) if len(kept) == 1 else _Form()
+        return _form(kept[0], metadata) if len(kept) == 1 else Form()
     short = next((mark for mark in metadata if isinstance(mark, Short)), None)
     opaque = any(isinstance(mark, Opaque) for mark in metadata)
     if isinstance(annotation, type) and issubclass(annotation, Properties):
-        return _Form(annotation, None, Shape.OBJECT, short, opaque)
+        return Form(annotation, None, Shape.OBJECT, short, opaque)
     if origin in _NATIVE:
         inner = args[0] if origin is tuple else args[1]
-        return _Form(None, _form(inner), _NATIVE[origin], short, opaque)
-    return _Form(short=short, opaque=opaque)
+        return Form(None, _form(inner), _NATIVE[origin], short, opaque)
+    return Form(short=short, opaque=opaque)
 
 
 class _Unusable:
@@ -253,7 +260,7 @@ class _Binder:
         self.between: list[Fault] = []
         self.unusable: list[str] = []
 
-    def bind(self, form: _Form, node: Node, path: Path) -> object:
+    def bind(self, form: Form, node: Node, path: Path) -> object:
         if form.opaque:
             self._distinct(node, path)
             return raw(node).decode()
@@ -266,7 +273,7 @@ class _Binder:
         self._distinct(node, path)
         return value(node)
 
-    def _expanded(self, form: _Form, short: Short, node: Node, path: Path) -> object:
+    def _expanded(self, form: Form, short: Short, node: Node, path: Path) -> object:
         self._distinct(node, path)
         try:
             full = short.expand(value(node))
@@ -280,7 +287,7 @@ class _Binder:
         self.unusable.append(path)
         return _Unusable()
 
-    def _collection(self, inner: _Form, node: Node, path: Path) -> object:
+    def _collection(self, inner: Form, node: Node, path: Path) -> object:
         if node.shape is Shape.LIST:
             return tuple(self.bind(inner, item, under(path, index)) for index, item in enumerate(node.items))
         self._twice(node, path, lambda name: name)
@@ -296,8 +303,7 @@ class _Binder:
             name = known.get(item.name.casefold())
             if name is None:
                 continue
-            info, alias = model.model_fields[name], _alias(model, name)
-            form = _form(info.annotation, tuple(info.metadata))
+            form, alias = forms(model)[name], _alias(model, name)
             if item.node.shape is not Shape.NULL or form.opaque:
                 data[alias] = self.bind(form, item.node, under(path, alias))
         self.between += prefixed(model.check(data), path)
