@@ -326,7 +326,7 @@ def test_tasks_that_do_not_move_in_time_keep_the_node_in_service() -> None:
         await engine.create_service({"Name": "web", "TaskTemplate": template})
         await stage.clock.sleep(5)
         assert world.running("web") == 1
-        with pytest.raises(RejectedError, match="1 s after its drain; it serves again"):
+        with pytest.raises(RejectedError, match="was cancelled: tasks were still running after 1 s"):
             await stage.drain(worker, DrainRequest(wait_s=0.6))
         [node] = await engine.nodes({"role": ["worker"]})
         assert node.availability == "active"
@@ -372,7 +372,7 @@ def test_two_ready_nodes_with_one_label_are_a_humans_business() -> None:
         await stage.make("m1", "manager-1")
         first, second = [await stage.make(name) for name in ("w1", "w2")]
         world.machines[second.id].host.labels = dict(world.machines[first.id].host.labels)
-        with pytest.raises(RejectedError, match="remove what is wrong by hand"):
+        with pytest.raises(RejectedError, match="Remove the wrong ones"):
             await stage.drain(first)
 
     simulated(check)
@@ -390,7 +390,7 @@ def test_a_swarm_that_skep_did_not_make_is_joined_through_its_host() -> None:
         assert health.health is Health.HEALTHY
         assert worker.tags["swarm-id"]
         lonely = RawJson(f'{{"Type": "worker", "Host": "sim://{worker.id}"}}'.encode())
-        with pytest.raises(NotReadyError, match="is no manager with a quorum"):
+        with pytest.raises(NotReadyError, match="found no manager with a quorum"):
             await stage.flavor.prepare(lonely, stage.spec("w2", None), Allocation(size=1))
 
     simulated(check)

@@ -171,7 +171,7 @@ async def test_a_creation_without_an_answer_is_looked_for(plugin: CloudInstances
 async def test_a_creation_that_was_not_done_is_told(plugin: CloudInstances, cloud: Cloud) -> None:
     await ids(plugin)
     cloud.lost, cloud.unseen = 1, 50
-    with pytest.raises(UnavailableError, match=r"could not make machine skep-.* on dummy: gateway timeout"):
+    with pytest.raises(UnavailableError, match=r"could not create machine skep-.* on dummy: gateway timeout"):
         await plugin.provision(spec("one"))
 
 
@@ -191,7 +191,7 @@ async def test_a_machine_that_is_never_listed_is_removed_and_no_other_is_made(
     cloud.unseen = 10_000
     tries = await asyncio.gather(*(plugin.provision(spec(str(n))) for n in range(3)), return_exceptions=True)
     assert [type(error) for error in tries] == [RejectedError] * 3
-    assert "check that the credentials cover London Loft" in str(tries[0])
+    assert "Check that the credentials cover London Loft" in str(tries[0])
     assert (cloud.nodes, cloud.calls["create"]) == ([], 1)
     assert await ids(plugin) == []
 
@@ -415,9 +415,9 @@ async def test_an_account_is_opened_by_libclouds_name(clock: HandClock) -> None:
     opened = open_accounts({"openstack": given}, clock)["openstack"]
     assert await opened.call("ask", type) is OpenStack_2_NodeDriver
     opened = open_accounts({"digitalocean": {"key": "k", "hots": "h"}}, clock)["digitalocean"]
-    with pytest.raises(RejectedError, match="takes other arguments"):
+    with pytest.raises(RejectedError, match="does not accept the fields"):
         await opened.nodes()
-    with pytest.raises(NotFoundError, match="no provider nimbus; there are azure_arm, digitalocean"):
+    with pytest.raises(NotFoundError, match="unknown provider nimbus; supported providers: azure_arm, digitalocean"):
         open_accounts({"nimbus": {"key": "k"}}, clock)
 
 

@@ -55,10 +55,10 @@ def managers(*logical_ids: str) -> Allocation:
         (b'{"Type": "manager"}', managers(*"1234567"), []),
         (b'{"Type": "manager"}', Allocation(size=3), ["Type: a manager keeps its address"]),
         (b'{"Type": "manager"}', managers("1", "2"), ["Type: Allocation.LogicalIDs names 2 managers"]),
-        (b'{"Type": "manager"}', managers(*"1234"), ["so 4 survive the loss of no more than 3 do"]),
+        (b'{"Type": "manager"}', managers(*"1234"), ["so 4 managers tolerate no more failures than 3"]),
         (b'{"Type": "manager"}', managers(*"123456789"), ["names 9 managers"]),
         (b'{"Type": "manager"}', managers("1", "2", "2"), ["LogicalID 2 specified more than once"]),
-        (b'{"Type": "worker"}', managers("a'b"), ['LogicalID "a\'b" may hold']),
+        (b'{"Type": "worker"}', managers("a'b"), ['LogicalID "a\'b" may contain only']),
         (b'{"Type": "boss"}', Allocation(size=1), ["Type: "]),
         (b"{}", Allocation(size=1), ["Type: "]),
         (b'{"Type": "worker", "Labels": {}}', Allocation(size=1), ["Labels: "]),
@@ -66,7 +66,7 @@ def managers(*logical_ids: str) -> Allocation:
         (
             b'{"Type": "worker", "EngineLabels": {"skep.group": "x", "a b": "1", "c": "say \\"hi\\""}}',
             Allocation(size=1),
-            ["EngineLabels.skep.group: this label is skep's own", "EngineLabels.a b: ", "EngineLabels.c: "],
+            ["EngineLabels.skep.group: this label is reserved for skep", "EngineLabels.a b: ", "EngineLabels.c: "],
         ),
         (
             b'{"Type": "worker", "Attachments": {"x": [{"ID": "d", "Type": "ebs"}]}}',

@@ -119,7 +119,7 @@ def test_no_tag_becomes_a_command_of_the_script(tmp_path: Path, tags: Mapping[st
     """InfraKit takes any ID for a group."""
 
     async def check(stage: Stage) -> None:
-        with pytest.raises(RejectedError, match="can't become the engine's label"):
+        with pytest.raises(RejectedError, match="is not valid for the engine label"):
             await stage.prepare(MANAGER, MANAGERS[0], tags)
 
     simulated(tmp_path, check)
@@ -202,7 +202,7 @@ def test_a_swarm_that_was_there_is_never_founded_a_second_time(tmp_path: Path) -
         with pytest.raises(UnavailableError):
             await stage.prepare(MANAGER, MANAGERS[0])
         await stage.world.instances.provision(InstanceSpec(logical_id=MANAGERS[0]))
-        with pytest.raises(NotReadyError, match=r"If it is lost for good, remove .*swarm"):
+        with pytest.raises(NotReadyError, match=r"If the Swarm is permanently lost, remove .*swarm"):
             await stage.prepare(MANAGER, MANAGERS[0])
         (tmp_path / "state" / "swarm").unlink()
         assert "docker swarm init" in (await stage.prepare(MANAGER, MANAGERS[0])).init
@@ -219,7 +219,7 @@ def test_a_swarm_that_could_not_be_remembered_is_not_founded(tmp_path: Path, whe
         (tmp_path / where).mkdir(parents=True)
 
     async def check(stage: Stage) -> None:
-        with pytest.raises(UnavailableError, match="which Swarm "):
+        with pytest.raises(UnavailableError, match="the Swarm ID "):
             await stage.prepare(MANAGER, MANAGERS[0])
 
     simulated(tmp_path, check)
@@ -262,7 +262,7 @@ def test_a_manager_that_is_the_only_way_to_the_swarm_stays(tmp_path: Path) -> No
     async def check(stage: Stage) -> None:
         managers = [await stage.make(MANAGER, logical_id) for logical_id in MANAGERS]
         stage.net.open = frozenset({MANAGERS[0]})
-        with pytest.raises(NotReadyError, match="give the engines of others too"):
+        with pytest.raises(NotReadyError, match="name another manager's engine"):
             await stage.drain(MANAGER, managers[0])
         assert stage.phases == []
         await stage.drain(MANAGER, managers[1])

@@ -117,7 +117,7 @@ async def test_a_template_makes_the_script() -> None:
         (b'{"InitScriptTemplateURL": "http://x/none"}', "InitScriptTemplateURL: could not fetch http://x/none"),
         (
             b'{"Init": ["a"], "InitScriptTemplateURL": "http://x/good"}',
-            "InitScriptTemplateURL: takes the place of Init: give one of them",
+            "InitScriptTemplateURL: cannot be used together with Init",
         ),
     ],
 )

@@ -65,9 +65,9 @@ async def test_an_init_that_is_there_comes_first() -> None:
         (b'{"Type": "observer"}', MEMBERS, "Unrecognized node Type"),
         (b"null", MEMBERS, "Unrecognized node Type"),
         (b'{"Type": "member"}', (), "IP addresses are required as LogicalIDs for a ZooKeeper ensemble"),
-        (b'{"Type": "member"}', ("a; rm -rf /",), "LogicalID a; rm -rf / is no IP address"),
+        (b'{"Type": "member"}', ("a; rm -rf /",), "LogicalID a; rm -rf / is not an IP address"),
         (b'{"Type": "member"}', ("10.0.0.1", "10.0.0.1"), "LogicalID 10.0.0.1 specified more than once"),
-        (b'{"Type": "member"}', ("fe80::1%a;b",), "LogicalID fe80::1%a;b is no IP address"),
+        (b'{"Type": "member"}', ("fe80::1%a;b",), "LogicalID fe80::1%a;b is not an IP address"),
         (b'{"Type": "member", "UseDocker": "yes"}', MEMBERS, "UseDocker: must be true or false, not a string"),
         (b'{"type": "member", "unknown": 1}', ("10.0.0.1", "fd00::1"), ""),
     ],
@@ -85,7 +85,7 @@ async def test_what_is_refused_and_why(properties: bytes, logical_ids: tuple[str
     ("logical_id", "text"),
     [
         (None, "Manager nodes require an assigned logical ID"),
-        ("10.0.0.9", "10.0.0.9 is none of the group's LogicalIDs"),
+        ("10.0.0.9", "10.0.0.9 is not one of the group's LogicalIDs"),
     ],
 )
 async def test_a_member_needs_a_place_in_the_ensemble(logical_id: str | None, text: str) -> None:

@@ -35,7 +35,7 @@ async def test_a_container_that_was_removed_is_made_again_with_its_disk(machines
     address = await machines.address(instance)
     await machines.docker("rm", "-f", instance)
     shown = await machines.shown(instance)
-    assert (shown.life, shown.detail) == (Life.STOPPED, "its container was removed; its disk is there")
+    assert (shown.life, shown.detail) == (Life.STOPPED, "its container was removed; its disk still exists")
     await machines.plugin.start(instance)
     await machines.until_life(instance, Life.RUNNING)
     assert [volume.name for volume in await machines.inner(instance).volumes({})] == ["kept"]
@@ -246,6 +246,6 @@ async def test_a_node_image_that_is_missing_is_named_and_nothing_is_left(machine
 
 async def test_a_machine_that_ends_while_it_starts_says_its_last_words(machines: Machines) -> None:
     await build_example_image(machines.engines.engine(machines.host.endpoint))
-    with pytest.raises(RejectedError, match=r"ended while it started; its last words: .*dockerd"):
+    with pytest.raises(RejectedError, match=r"exited during startup: .*dockerd"):
         await machines.plugin.boot(spec("one", Image=EXAMPLE_IMAGE))
     assert list(await machines.plugin.describe({})) == []

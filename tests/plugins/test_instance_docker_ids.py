@@ -83,7 +83,7 @@ async def test_without_a_subnet_that_of_the_network_counts_once_it_is_there(tmp_
 
 async def test_the_subnet_of_a_network_that_is_there_is_not_changed(tmp_path: Path) -> None:
     there = [Network("f" * 64, "skep", {}, "bridge", ("10.21.0.0/24",))]
-    told = "the docker network 'skep' has the subnet 10.21.0.0/24: write that, or name another network"
+    told = "the docker network 'skep' has the subnet 10.21.0.0/24: use that subnet or another network"
     assert await _faults(tmp_path, GIVEN, "m1", there=there) == [
         f"Properties.Instance.Properties.Network.Subnet: {told}"
     ]

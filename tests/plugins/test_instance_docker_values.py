@@ -283,6 +283,6 @@ def test_a_socket_path_that_is_too_long_is_refused(tmp_path: Path) -> None:
 def test_over_the_wire_a_group_that_means_any_container_is_refused(name: str) -> None:
     """infrakit-compat.md 5.4: of the plugin of this name that InfraKit had, it would silently get other machines."""
     properties = RawJson(json.dumps({name: {"Image": "nginx"}, "HostConfig": {}}).encode())
-    with pytest.raises(InvalidError, match=r"^Config: a machine is a container with an engine of its own here"):
+    with pytest.raises(InvalidError, match=r"^Config: not supported: this plugin creates machines with their own"):
         wanted(properties, "skep", lenient=True)
     assert wanted(RawJson(b'{"Config":null,"HostConfig":{},"Memory":"1GiB"}'), "skep", lenient=True).memory == 1024**3

@@ -298,7 +298,7 @@ async def test_the_end_of_the_folder_wakes_all_and_ends_the_stream(plugin: FileI
     shutil.rmtree(folder)
     await heard.until("")
     await heard.task
-    with pytest.raises(UnavailableError, match="can't be watched"):
+    with pytest.raises(UnavailableError, match="cannot watch"):
         await anext(plugin.changes())
     assert await ids(plugin) == []
     assert await plugin.provision(spec("one")) == name

@@ -257,7 +257,7 @@ async def test_a_machine_that_could_not_be_removed_stays_on_the_books_and_goes_l
     name = await plugin.provision(spec("one"))
     faults = fake.folder / "faults.json"
     faults.write_text('{"destroy":"it is in use"}')
-    with pytest.raises(RejectedError, match=r"could not remove .*it is in use"):
+    with pytest.raises(RejectedError, match=r"could not destroy .*it is in use"):
         await plugin.destroy(name)
     found = await only(fake.plugin())
     assert (found.id, found.life) == (name, Life.RUNNING)
@@ -310,14 +310,14 @@ async def test_an_idle_listing_runs_no_program(made: Bench) -> None:
 
 
 async def test_a_machine_whose_init_would_be_lost_is_refused_before_anything_runs(fake: Bench) -> None:
-    with pytest.raises(RejectedError, match="resource type vsphere_virtual_machine: its Init can't be handed over"):
+    with pytest.raises(RejectedError, match="resource type vsphere_virtual_machine does not support Init"):
         await fake.plugin().provision(spec("one", RawJson(b'{"type":"vsphere_virtual_machine","value":{"a":1}}')))
     assert (fake.calls("plan"), files(fake)) == (0, [])
 
 
 async def test_a_folder_that_can_not_be_made_is_named(fake: Bench) -> None:
     fake.folder.write_text("a file")
-    with pytest.raises(UnavailableError, match=f"could not make the folder {fake.folder}"):
+    with pytest.raises(UnavailableError, match=f"could not create the folder {fake.folder}"):
         await fake.plugin().provision(spec("one"))
 
 

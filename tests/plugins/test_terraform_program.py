@@ -44,7 +44,7 @@ async def test_a_program_that_crashes_is_told_in_its_words(fake: Bench) -> None:
 
 async def test_an_apply_that_takes_too_long_is_interrupted_and_leaves_nothing(made: Bench) -> None:
     plugin = made.plugin(Timeouts(apply_s=0.5))
-    with pytest.raises(RejectedError, match=r"apply did nothing for 0\.5 s and was interrupted"):
+    with pytest.raises(RejectedError, match=r"apply made no progress for 0\.5 s and was stopped"):
         await plugin.provision(spec("one", provisioner("sleep 30")))
     assert await made.plugin().describe({}) == []
 
@@ -52,7 +52,7 @@ async def test_an_apply_that_takes_too_long_is_interrupted_and_leaves_nothing(ma
 async def test_a_program_that_hangs_is_ended(fake: Bench) -> None:
     fake.program.write_text("#!/bin/sh\ntrap '' INT\nsleep 30\nsleep 30\n")
     fake.folder.mkdir()
-    with pytest.raises(UnavailableError, match=r"state did nothing for 0\.1 s"):
+    with pytest.raises(UnavailableError, match=r"state made no progress for 0\.1 s"):
         await fake.plugin(Timeouts(read_s=0.1, end_s=0.1)).describe({})
 
 

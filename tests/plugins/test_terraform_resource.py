@@ -94,10 +94,10 @@ def test_numbers_of_the_user_stay_as_they_were_written() -> None:
 @pytest.mark.parametrize(
     ("type", "value", "told"),
     [
-        ("vsphere_virtual_machine", {"a": 1}, "Init can't be handed over"),
-        ("aws_instance", {"tags": "${local.tags}"}, "no map or list"),
-        ("aws_instance", {"user_data": 7}, "no text"),
-        ("terraform_data", {"input": "text"}, "has to be an object"),
+        ("vsphere_virtual_machine", {"a": 1}, "does not support Init"),
+        ("aws_instance", {"tags": "${local.tags}"}, "must be a map or a list"),
+        ("aws_instance", {"user_data": 7}, "not a valid string"),
+        ("terraform_data", {"input": "text"}, "must be an object"),
     ],
 )
 def test_what_has_no_place_is_refused_and_not_dropped(type: str, value: object, told: str) -> None:

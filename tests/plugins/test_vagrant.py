@@ -118,7 +118,9 @@ async def test_a_machine_whose_infrakit_died_while_it_came_up_is_told_and_can_be
     name = left_by_infrakit(folder, vagrant)
     with capture_logs() as lines:
         assert list(await plugin.describe({})) == []
-    assert [(line["event"], line["error"][:14]) for line in lines] == [("a folder is no machine", "it has no tags")]
+    assert [(line["event"], line["error"][:14]) for line in lines] == [
+        ("ignoring an invalid machine folder", "it has no tags")
+    ]
     assert list(vagrant.machines()) == [name]
     await plugin.destroy(name)
     assert (vagrant.calls(), vagrant.machines(), names(folder)) == ([f"{name} destroy -f"], {}, [])
@@ -158,7 +160,7 @@ async def test_tags_that_can_not_be_read_are_told(plugin: VagrantInstances, fold
     (folder / "infrakit-1" / "tags").write_text("[]")
     with capture_logs() as lines:
         assert list(await plugin.describe({})) == []
-    assert [line["event"] for line in lines] == ["a folder is no machine"]
+    assert [line["event"] for line in lines] == ["ignoring an invalid machine folder"]
 
 
 async def test_a_machine_whose_tags_can_not_be_read_can_be_removed(
@@ -166,7 +168,7 @@ async def test_a_machine_whose_tags_can_not_be_read_can_be_removed(
 ) -> None:
     name = await plugin.provision(spec("one"))
     (folder / name / "tags").write_text("[]")
-    with pytest.raises(RejectedError, match=f"machine {name} .* its tags can't be read: .*: destroy it"):
+    with pytest.raises(RejectedError, match=f"machine {name} .* its tags can't be read: .*; destroy it first"):
         await plugin.provision(spec("one"))
     await plugin.destroy(name)
     assert (vagrant.machines(), names(folder)) == ({}, [])

@@ -58,7 +58,7 @@ async def test_what_vagrant_said_of_a_machine_that_failed_is_logged_and_kept_wit
     vagrant.fail("up", f"first\n{BETWEEN}    default: + docker swarm join --token {TOKEN}\nno route: {TOKEN}\n")
     with capture_logs() as lines, pytest.raises(RejectedError):
         await plugin.provision(spec("one", init=JOIN))
-    (told,) = [line for line in lines if line["event"] == "a machine could not be made"]
+    (told,) = [line for line in lines if line["event"] == "could not create machine"]
     kept = folder / "failed" / f"{told['machine']}.log"
     assert (told["error"], told["said"]) == ("vagrant up failed: exit status 1", "no route: [hidden]")
     assert told["log"] == str(kept)
@@ -74,7 +74,7 @@ async def test_the_logs_of_the_last_machines_that_failed_are_kept(
     for number in range(FAILED_MAX + 2):
         with capture_logs() as lines, pytest.raises(RejectedError):
             await plugin.provision(spec(str(number)))
-        failed += [line["machine"] for line in lines if line["event"] == "a machine could not be made"]
+        failed += [line["machine"] for line in lines if line["event"] == "could not create machine"]
     assert names(folder / "failed") == sorted(f"{name}.log" for name in failed[2:])
 
 
@@ -101,7 +101,7 @@ async def test_where_no_provider_is_usable_it_is_said_how_to_choose_one(
     plugin: VagrantInstances, vagrant: FakeVagrant, said: str
 ) -> None:
     vagrant.fail("up", said)
-    with pytest.raises(RejectedError, match="the property Provider or VAGRANT_DEFAULT_PROVIDER chooses another"):
+    with pytest.raises(RejectedError, match="with the property Provider or with VAGRANT_DEFAULT_PROVIDER"):
         await plugin.provision(spec())
 
 
@@ -110,7 +110,9 @@ async def test_a_machine_that_neither_came_up_nor_went_stays_on_the_books(
 ) -> None:
     vagrant.fail("up", "no disk")
     vagrant.fail("destroy", "no lock")
-    with pytest.raises(RejectedError, match=r"(?s)no disk\nand what was made of infrakit-.* is still there: .*no lock"):
+    with pytest.raises(
+        RejectedError, match=r"(?s)no disk\ncould not destroy the partly created machine infrakit-.*: .*no lock"
+    ):
         await plugin.provision(spec("one"))
     assert len(await lives(plugin)) == len(vagrant.machines()) == 1
     vagrant.mend("up")
@@ -169,7 +171,7 @@ async def test_a_disk_that_refuses_is_told(plugin: VagrantInstances, folder: Pat
     no_folder(folder)
     with pytest.raises(UnavailableError, match="could not list the machines"):
         await plugin.describe({})
-    with pytest.raises(UnavailableError, match="could not make machine"):
+    with pytest.raises(UnavailableError, match="could not create machine"):
         await plugin.provision(spec())
 
 
@@ -279,7 +281,7 @@ async def test_a_machine_is_not_removed_while_another_process_makes_it(
     await coming_up(vagrant, 1)
     other = VagrantInstances(folder, clock, None, Vagrant(vagrant.program))
     (name,) = await lives(other)
-    with pytest.raises(UnavailableError, match=f"another process is at work on machine {name}"):
+    with pytest.raises(UnavailableError, match=f"another process has locked machine {name}"):
         await other.destroy(name)
     vagrant.go_on()
     assert await task == name

@@ -107,7 +107,7 @@ async def test_while_one_can_not_be_stopped_the_machine_is_not_forgotten(
     plugin = VagrantInstances(folder, clock, None, Vagrant(vagrant.program, stop_within_s=0.1))
     with sleeping(folder, leads=False) as process:
         with pytest.raises(
-            UnavailableError, match=rf"vagrant \(process {process.pid}\) is at work in .* can't be stopped"
+            UnavailableError, match=rf"vagrant \(process {process.pid}\) is still running in .* can't be stopped"
         ):
             await plugin.destroy(OTHER_FOLDER)
         assert list(await lives(plugin)) == [OTHER_FOLDER]

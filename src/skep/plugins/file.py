@@ -145,12 +145,12 @@ class FolderWatch:
     def __init__(self, folder: Path) -> None:
         libc = ctypes.CDLL(None, use_errno=True)
         if not hasattr(libc, "inotify_init1"):
-            raise UnavailableError(f"changes of {folder} can't be watched: this system has no inotify")
+            raise UnavailableError(f"cannot watch {folder} for changes: this system has no inotify")
         self._fd: int = libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
         if self._fd < 0 or libc.inotify_add_watch(self._fd, os.fsencode(folder), _WATCHED) < 0:
             error = os.strerror(ctypes.get_errno())
             self.close()
-            raise UnavailableError(f"changes of {folder} can't be watched: {error}")
+            raise UnavailableError(f"cannot watch {folder} for changes: {error}")
 
     def __enter__(self) -> "FolderWatch":
         return self
@@ -279,7 +279,7 @@ class FileInstances:
             try:
                 (self._folder / instance).unlink(missing_ok=True)
             except OSError as error:
-                raise UnavailableError(f"could not remove machine {instance}: {error}") from error
+                raise UnavailableError(f"could not destroy machine {instance}: {error}") from error
 
     async def remove_everything(self) -> tuple[str, ...]:
         """All machines, and the folder unless something else is in it. Says what it removed: `file NAME`."""
@@ -331,10 +331,10 @@ class FileInstances:
             return known
         try:
             if not stat.S_ISREG(status.st_mode):
-                raise ValueError("it is no plain file")
+                raise ValueError("not a regular file")
             return _Known(mark, _description(name, *decoded(self._read(name)), status))
         except ValueError as error:
-            log.warning("a file is no machine", file=str(self._folder / name), error=str(error))
+            log.warning("ignoring an invalid machine file", file=str(self._folder / name), error=str(error))
         return _Known(mark, None)
 
     def _read(self, name: str) -> bytes:

@@ -60,7 +60,7 @@ class PluginRegistry:
         self._told.add(name)
         if other := self._shadowed(name):
             log.warning(
-                "the plugin that is built in is used, and not the one that runs: give that another --name",
+                "a built-in plugin hides a running plugin of the same name; restart the latter with another --name",
                 plugin=name,
                 other=other,
             )

@@ -113,7 +113,9 @@ class SimulatorInstances:
             machine.start(self._clock.monotonic_s())
             self._tell(machine)
         if self._happens(machine.group, machine.wanted, _Act.ANSWER, machine.wanted.lose_provision):
-            raise UnavailableError(f"machine {machine.id} was made and its answer lost: LoseProvision")
+            raise UnavailableError(
+                f"machine {machine.id} was created, but the simulator dropped the response: LoseProvision"
+            )
         return machine.id
 
     async def _make(self, spec: InstanceSpec) -> _Machine:
@@ -124,7 +126,7 @@ class SimulatorInstances:
         if machine is None:
             if self._happens(spec.tags.get(GROUP_TAG, ""), wanted, _Act.PROVISION, wanted.fail_provision):
                 await self._clock.sleep(wanted.provision_delay)
-                raise RejectedError("the simulator refuses to make this machine: FailProvision")
+                raise RejectedError("the simulator refuses to create this machine: FailProvision")
             self._made += 1
             id = _id(request or f"{self._made}th")
             machine = self._machines[id] = _Machine(id, spec, wanted, now_s, self._clock.wall_s())
@@ -146,7 +148,7 @@ class SimulatorInstances:
         machine = self._machines.get(instance)
         now_s = self._clock.monotonic_s()
         if machine is None or machine.life(now_s) is Life.GONE:
-            raise NotFoundError(f"could not start machine {instance}: it is not there")
+            raise NotFoundError(f"could not start machine {instance}: it does not exist")
         if self._happens(machine.group, machine.wanted, _Act.START, machine.wanted.fail_start):
             raise RejectedError(f"the simulator refuses to start machine {instance}: FailStart")
         if machine.life(now_s) is Life.STOPPED:
@@ -158,7 +160,7 @@ class SimulatorInstances:
         if machine is None:
             return
         if self._happens(machine.group, machine.wanted, _Act.DESTROY, machine.wanted.fail_destroy):
-            raise RejectedError(f"the simulator refuses to remove machine {instance}: FailDestroy")
+            raise RejectedError(f"the simulator refuses to destroy machine {instance}: FailDestroy")
         if machine.wanted.destroy_delay:
             await self._clock.sleep(machine.wanted.destroy_delay)
         if self._machines.pop(instance, None):

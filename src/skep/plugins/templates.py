@@ -69,9 +69,9 @@ def render(text: str, name: str, values: Mapping[str, object]) -> str:
     try:
         return "".join(environment.from_string(text).generate(**values))
     except TemplateSyntaxError as error:
-        raise _invalid(error.message or "is no template", name, error.lineno) from error
+        raise _invalid(error.message or "invalid template syntax", name, error.lineno) from error
     except RecursionError as error:
-        raise _invalid("it calls itself without end", name, _line(error.__traceback__)) from None
+        raise _invalid("the template recurses too deeply", name, _line(error.__traceback__)) from None
     except Exception as error:
         # What a template does wrong shows as any error at all: of a filter, of an operator, of the sandbox.
         raise _invalid(str(error) or type(error).__name__, name, _line(error.__traceback__)) from None
@@ -150,18 +150,18 @@ class _Environment(SandboxedEnvironment):
     def _step(self) -> None:
         self._steps += 1
         if self._steps > STEPS_MAX:
-            raise SecurityError(f"it takes more than {STEPS_MAX} steps")
+            raise SecurityError(f"the template takes more than {STEPS_MAX} steps")
 
     def _worked(self, characters: int) -> None:
         self._work += characters
         if self._work > WORK_MAX:
-            raise SecurityError(f"it takes more work than {WORK_MAX} characters are")
+            raise SecurityError(f"the template processes more than {WORK_MAX} characters")
 
     def _light(self, value: Value, work: int = 1) -> Value:
         """The value itself; a list may hold the same long text many times."""
         weight = _weight(value)
         if weight > TEXT_MAX:
-            raise SecurityError(f"a value has at most {TEXT_MAX} characters")
+            raise SecurityError(f"a value may have at most {TEXT_MAX} characters")
         self._worked(work * weight)
         return value
 
@@ -189,7 +189,7 @@ class _Environment(SandboxedEnvironment):
     def _range(self, *bounds: int) -> range:
         numbers = range(*bounds)
         if len(numbers) > STEPS_MAX:
-            raise SecurityError(f"a range has at most {STEPS_MAX} numbers")
+            raise SecurityError(f"a range may have at most {STEPS_MAX} numbers")
         return numbers
 
     def _concatenated(self, parts: Iterable[object]) -> str:
@@ -199,7 +199,7 @@ class _Environment(SandboxedEnvironment):
         """Every value on its way out, also out of a macro or into a `set` block."""
         self._characters += len(value if isinstance(value, str) else str(self._light(value)))
         if self._characters > TEXT_MAX:
-            raise SecurityError(f"it makes more than {TEXT_MAX} characters")
+            raise SecurityError(f"the template produces more than {TEXT_MAX} characters")
         return value
 
 
@@ -226,7 +226,7 @@ def _weight(value: object) -> int:
 
 def _limited(parts: list[str]) -> str:
     if sum(map(len, parts)) > TEXT_MAX:
-        raise SecurityError(f"a text has at most {TEXT_MAX} characters")
+        raise SecurityError(f"a string may have at most {TEXT_MAX} characters")
     return "".join(parts)
 
 
@@ -237,21 +237,21 @@ def _join(items: Iterable[object], separator: str = "") -> str:
 
 def _replace(text: str, old: str, new: str) -> str:
     if len(text) + text.count(old) * len(new) > TEXT_MAX:
-        raise SecurityError(f"a text has at most {TEXT_MAX} characters")
+        raise SecurityError(f"a string may have at most {TEXT_MAX} characters")
     return text.replace(old, new)
 
 
 def _size_of(operator: str, left: object, right: object) -> int:
     """Of what it takes and makes. Refused is what makes much of little: long texts, lists and numbers."""
     if operator == "%" and isinstance(left, str):
-        raise SecurityError("% does not format texts here: put the value in with ~")
+        raise SecurityError("string formatting with % is not supported; concatenate with ~")
     if isinstance(left, int) and isinstance(right, int):
         return _size_of_numbers(operator, left, right)
     sized = [item for item in (left, right) if isinstance(item, Sized)]
     count = next((item for item in (left, right) if isinstance(item, int)), 0)
     size = count * _weight(sized[0]) if operator == "*" and sized else _weight(left) + _weight(right)
     if size > TEXT_MAX:
-        raise SecurityError(f"{operator} makes more than {TEXT_MAX} parts")
+        raise SecurityError(f"the result of {operator} has more than {TEXT_MAX} elements")
     return max(size, 0)
 
 
@@ -259,7 +259,7 @@ def _size_of_numbers(operator: str, left: int, right: int) -> int:
     bits = left.bit_length(), right.bit_length()
     size = bits[0] * abs(right) if operator == "**" else sum(bits)
     if size > BITS_MAX:
-        raise SecurityError(f"{operator} makes more than {BITS_MAX} bits")
+        raise SecurityError(f"the result of {operator} has more than {BITS_MAX} bits")
     return 1
 
 
@@ -287,7 +287,7 @@ def template_values(properties: RawJson, spec: InstanceSpec, allocation: Allocat
 async def script_of(fetch: Fetch | None, url: str, values: Values) -> str:
     """The script that the template at `url` makes of `values`."""
     if fetch is None:
-        raise RejectedError(f"nobody is here who fetches {shown_url(url)}")
+        raise RejectedError(f"cannot fetch {shown_url(url)}: this flavor is not set up to fetch templates")
     return render(await fetch.text(url), shown_url(url), values)
 
 

@@ -166,7 +166,7 @@ async def test_a_cloud_that_is_away_is_told_without_its_key(programs: Bench, plu
     programs.start("instance_cloud", "cloud", "--credentials", str(file))
     plugin = plugins.instance("cloud")
     await plugin.validate(RawJson(b'{"Provider":"openstack","Size":"s","Image":"i"}'))
-    with pytest.raises(InvalidError, match="no credentials for ec2; there are some for openstack"):
+    with pytest.raises(InvalidError, match="no credentials for ec2; configured providers: openstack"):
         await plugin.validate(RawJson(b'{"Provider":"ec2","Size":"s","Image":"i"}'))
     with pytest.raises(UnavailableError, match=r"could not list the machines on openstack: .*refused"):
         await plugin.describe({})

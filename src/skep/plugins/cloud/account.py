@@ -60,8 +60,8 @@ def credentials(environ: Mapping[str, str], file: Path | None) -> dict[str, dict
                 found.setdefault(provider, {})[name.removeprefix(prefix).lower()] = value
     if not found:
         raise NotFoundError(
-            f"found no credentials of a cloud: set {_PREFIX}PROVIDER_KEY and {_PREFIX}PROVIDER_SECRET, with one of "
-            f"{', '.join(sorted(DIALECTS)).upper()}, or name a file with --credentials"
+            f"found no cloud credentials: set {_PREFIX}PROVIDER_KEY and {_PREFIX}PROVIDER_SECRET (PROVIDER is one of "
+            f"{', '.join(sorted(DIALECTS)).upper()}), or pass a file with --credentials"
         )
     return found
 
@@ -69,13 +69,13 @@ def credentials(environ: Mapping[str, str], file: Path | None) -> dict[str, dict
 def _of_file(file: Path) -> dict[str, dict[str, str]]:
     try:
         if file.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
-            raise RefusedError(f"others can read the credentials in {file}: chmod 600 it")
+            raise RefusedError(f"other users can access the credentials in {file}: run chmod 600 on the file")
         found = json.loads(file.read_text())
         return {provider: {name: str(text) for name, text in given.items()} for provider, given in found.items()}
     except OSError as error:
         raise NotFoundError(f"could not read the credentials in {file}: {error.strerror}") from error
     except (ValueError, AttributeError) as error:
-        raise NotFoundError(f'{file} is not {{"provider": {{"key": "…", "secret": "…"}}}}') from error
+        raise NotFoundError(f'{file} must have the form {{"provider": {{"key": "…", "secret": "…"}}}}') from error
 
 
 def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict[str, Account]":
@@ -84,7 +84,7 @@ def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict
     accounts = {}
     for provider, arguments in given.items():
         if provider not in DIALECTS:
-            raise NotFoundError(f"no provider {provider}; there are {', '.join(sorted(DIALECTS))}")
+            raise NotFoundError(f"unknown provider {provider}; supported providers: {', '.join(sorted(DIALECTS))}")
         make = _maker(libcloud, provider, arguments)
         accounts[provider] = Account(provider, make, DIALECTS[provider], clock, _secrets(arguments))
     return accounts
@@ -150,7 +150,7 @@ class Account:
         """The size or place of that ID or name; RejectedError names some that there are."""
         until_s, choices = self._choices.get(kind, (0.0, ()))
         if self._clock.monotonic_s() >= until_s:
-            choices = await self.call(f"list each {kind}", lambda driver: list(listed(driver)))
+            choices = await self.call(f"list the {kind}s", lambda driver: list(listed(driver)))
             self._choices[kind] = self._clock.monotonic_s() + CHOICES_S, choices
         for choice in choices:
             if wanted in (str(choice.id), choice.name):
@@ -174,7 +174,7 @@ class Account:
                 if not (left and _is_throttled(error)):
                     raise self._told(what, error, init) from None  # its own text may hold what ours hides
                 wait_s = min(getattr(error, "retry_after", 0) or pause_s, PAUSE_MAX_S)
-            log.info("a cloud throttles", provider=self.provider, wait_s=wait_s)
+            log.info("rate-limited by the cloud; retrying", provider=self.provider, wait_s=wait_s)
             await self._clock.sleep(wait_s)
             pause_s *= 2
         raise AssertionError("the last try returns or raises")
@@ -198,7 +198,7 @@ class Account:
         try:
             return self._make()
         except TypeError as error:
-            text = f"libcloud's driver for {self.provider} takes other arguments than the credentials give: {error}"
+            text = f"libcloud's driver for {self.provider} does not accept the fields of these credentials: {error}"
             raise RejectedError(redacted(text, (), self._secrets)) from None
 
     def _told(self, what: str, error: Exception, init: str) -> SkepError:

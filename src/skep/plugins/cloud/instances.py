@@ -146,12 +146,12 @@ class CloudInstances:
                 break
             await self._clock.sleep(LOOK_PAUSE_S)
         made = news.machine.node
-        await account.call(f"remove machine {instance}", lambda driver: driver.destroy_node(made))
+        await account.call(f"destroy machine {instance}", lambda driver: driver.destroy_node(made))
         self._news.pop(instance, None)
         reason = (
-            f"machine {instance} was made and removed again: {account.provider} does not list it with its tags, so it "
-            f"could not be found later; check that the credentials cover {place[1] or 'its location'}. No machine is "
-            "made there for an hour, or until the plugin is restarted"
+            f"machine {instance} was created and then destroyed: {account.provider} does not list it with its tags. "
+            f"Check that the credentials cover {place[1] or 'its location'}. No machine is "
+            "created there for an hour, or until the plugin is restarted"
         )
         self._unlisted[place] = self._clock.monotonic_s() + UNLISTED_S, reason
         raise RejectedError(reason)
@@ -175,7 +175,7 @@ class CloudInstances:
             return driver.create_node(name, size=size, image=_image(account, driver, properties.image), **arguments)
 
         try:
-            node = await account.call(f"make machine {name}", create, spec.init)
+            node = await account.call(f"create machine {name}", create, spec.init)
         except UnavailableError:
             if found := await self._appeared(account, name):
                 return found
@@ -200,7 +200,7 @@ class CloudInstances:
         found = next((machine for machine in await self._machines(account) if machine.id == instance), None)
         if found is not None:
             node = found.node
-            await account.call(f"remove machine {instance}", lambda driver: driver.destroy_node(node))
+            await account.call(f"destroy machine {instance}", lambda driver: driver.destroy_node(node))
             self._news[instance] = _News(self._clock.monotonic_s() + LAG_S, None)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
@@ -235,7 +235,7 @@ class CloudInstances:
         faults = []
         if parsed.provider not in self._accounts:
             known = ", ".join(sorted(self._accounts)) or "none"
-            faults.append(Fault(f"no credentials for {parsed.provider}; there are some for {known}", "Provider"))
+            faults.append(Fault(f"no credentials for {parsed.provider}; configured providers: {known}", "Provider"))
         options, fault = _options(parsed.options)
         if faults := [*faults, *fault]:
             raise InvalidError(faults)
@@ -248,7 +248,7 @@ def _options(text: str) -> tuple[Mapping[str, Any], Sequence[Fault]]:
     except msgspec.DecodeError:
         return {}, [Fault("must be an object", "Options")]
     strange = sorted(name for name in options if not name.startswith("ex_") and name != "networks")
-    return options, [Fault("is no argument of its own cloud: those begin with ex_", f"Options.{n}") for n in strange]
+    return options, [Fault("provider-specific options must begin with ex_", f"Options.{n}") for n in strange]
 
 
 async def _looked_up(account: Account, properties: CloudProperties) -> tuple[Any, Any]:

@@ -297,7 +297,7 @@ class Ways:
         if self._has_socket(machine):
             return
         self._detached[machine] = container.id
-        log.info("a machine is reached through this host's engine until it starts again", machine=machine)
+        log.info("machine socket is missing; using the host's engine until the machine restarts", machine=machine)
         _remember(Folder.of(self._state_dir, machine), info)
 
 
@@ -428,7 +428,7 @@ class Containers:
         container = await self.find(name)
         if container is None or container.state not in ("created", "running", "restarting"):
             log = await self._engine.container_logs(name, LOG_LINES) if container else "it was removed"
-            raise RejectedError(f"machine {name} ended while it started; its last words: {log.strip()}")
+            raise RejectedError(f"machine {name} exited during startup: {log.strip()}")
 
 
 async def _answers(engine: Engine) -> bool:

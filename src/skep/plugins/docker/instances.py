@@ -235,7 +235,7 @@ class DockerInstances:
         while self._clock.monotonic_s() < deadline_s:
             if self._clock.monotonic_s() >= look_s:
                 if name not in await self._machines():
-                    raise UnavailableError(f"machine {name} was removed with its disk while its Init ran")
+                    raise UnavailableError(f"machine {name} and its disk were removed while Init was running")
                 look_s = self._clock.monotonic_s() + LOST_POLL_S
             if folder.is_done:
                 folder.forget_init()
@@ -249,7 +249,7 @@ class DockerInstances:
         """A machine whose container was removed is made again from what its volume tells."""
         machine = (await self._machines()).get(instance)
         if machine is None:
-            raise NotFoundError(f"could not start machine {instance}: it is not there, nor is its disk")
+            raise NotFoundError(f"could not start machine {instance}: neither the machine nor its disk exists")
         await self._revive(machine)
 
     async def destroy(self, instance: str) -> None:
@@ -356,7 +356,7 @@ def life_of(state: str, *, booting: bool, done: bool) -> Life:
 
 def _stopped_detail(container: Container | None) -> str:
     if container is None:
-        return "its container was removed; its disk is there"
+        return "its container was removed; its disk still exists"
     if container.state == "paused":
         return f"its container is paused: docker unpause {container.name}"
     return "" if container.state == "running" else container.status

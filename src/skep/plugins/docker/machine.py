@@ -175,7 +175,7 @@ class Folder:
         except FileNotFoundError:
             return {}
         except ValueError as error:
-            log.warning("the later tags of a machine were broken", file=str(self._tags_file), error=str(error))
+            log.warning("discarding the corrupt tags file of a machine", file=str(self._tags_file), error=str(error))
             with contextlib.suppress(OSError):  # removed, so that it is told once
                 self._tags_file.unlink()
             return {}
@@ -210,14 +210,14 @@ def _write(path: Path, data: bytes) -> None:
 MEMORY_MIN_BYTES = 128 * 1024**2
 """The machine's own engine and containerd take some 100 MiB."""
 
-_NO_CONTAINERS = "a machine is a container with an engine of its own here, and no container of your choice:"
+_NO_CONTAINERS = "not supported: this plugin creates machines with their own engine, not arbitrary containers."
 
 
 def _subnet(text: str) -> str:
     try:
         subnet = IPv4Network(text)
     except ValueError as error:
-        raise ValueError("must be an IPv4 subnet such as 10.20.0.0/24, its host bits zero") from error
+        raise ValueError("must be an IPv4 subnet such as 10.20.0.0/24, with no host bits set") from error
     if not 8 <= subnet.prefixlen <= 28:
         raise ValueError("must have a prefix length from 8 to 28")
     return text
@@ -271,7 +271,7 @@ def _refuse_infrakits(properties: RawJson) -> None:
     except GoDecodeError:
         return  # `read` says better what is wrong
     if given != NULL:
-        raise InvalidError([Fault(f"{_NO_CONTAINERS} give Image, Network, Memory and Cpus", "Config")])
+        raise InvalidError([Fault(f"{_NO_CONTAINERS} Use Image, Network, Memory and Cpus", "Config")])
 
 
 def wanted(properties: RawJson, default_network: str, *, lenient: bool = False) -> Wanted:

@@ -65,7 +65,7 @@ def free_subnet(name: str, networks: Sequence[Network], routes: Sequence[Route])
     for subnet in DEFAULT_SUBNETS:
         if not overlap(subnet, name, networks, routes):
             return subnet
-    raise RejectedError(f"no subnet is free for the network {name!r}: give one as Network.Subnet")
+    raise RejectedError(f"no subnet is free for the network {name!r}: set Network.Subnet")
 
 
 def network_body(name: str, subnet: IPv4Network, controller: str) -> JsonObject:
@@ -133,7 +133,7 @@ class Networks:
         networks = await self._engine.networks()
         known = [subnet for n in networks if n.name == wanted.name for subnet in subnets_of(n)]
         if known and wanted.subnet not in known:
-            told = f"the docker network {wanted.name!r} has the subnet {known[0]}: write that, or name another network"
+            told = f"the docker network {wanted.name!r} has the subnet {known[0]}: use that subnet or another network"
             return [Fault(told, "Network.Subnet")]
         taken = overlap(wanted.subnet, wanted.name, networks, self._routes())
         return [Fault(f"{wanted.subnet} {taken}: choose another", "Network.Subnet")] if taken else []
@@ -223,7 +223,7 @@ def _usable(network: Network, wanted: WantedNetwork) -> IPv4Network:
         raise RejectedError(f"the network {network.name!r} has no IPv4 subnet: machines need fixed addresses")
     if wanted.subnet is not None and wanted.subnet not in subnets:
         raise RejectedError(
-            f"the network {network.name!r} is there with the subnet {subnets[0]}, and {wanted.subnet} is wanted: "
-            "name another network or that subnet"
+            f"the network {network.name!r} already exists with the subnet {subnets[0]}, not {wanted.subnet}: "
+            "use the existing subnet or another network"
         )
     return subnets[0]

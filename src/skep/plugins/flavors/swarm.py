@@ -213,9 +213,7 @@ class SwarmFlavor:
         ]
         if alive:
             name = alive[0].hostname or alive[0].id
-            raise NotReadyError(
-                f"manager {name} has no machine in this group, and still answers the others of its Swarm"
-            )
+            raise NotReadyError(f"manager {name} has no machine in this group, but is still reachable in its Swarm")
 
     def _ways(self, wanted: SwarmProperties) -> Clusters:
         if wanted.host:
@@ -236,7 +234,7 @@ def _cluster_name(wanted: SwarmProperties, tags: Mapping[str, str]) -> str:
     if wanted.cluster or wanted.host or wanted.role is Role.WORKER:
         return wanted.cluster
     if GROUP_TAG not in tags:
-        raise RejectedError(f"managers found the cluster of their group, and there is no tag {GROUP_TAG} that names it")
+        raise RejectedError(f"cannot determine the manager's cluster: the tag {GROUP_TAG} is missing")
     return tags[GROUP_TAG]
 
 
@@ -258,7 +256,8 @@ async def _joining(clusters: Clusters, state: ClusterState, role: Role, logical_
     # Asked again for the founder itself, the script finds that it has joined; there is nobody else to be named.
     others = [node for node in nodes if node.addr != logical_id] or nodes
     if not others:
-        raise NotReadyError(f"the cluster {state.name or 'that there is'} has no manager that can be joined")
+        cluster = f"cluster {state.name}" if state.name else "the cluster"
+        raise NotReadyError(f"{cluster} has no reachable manager to join")
     tokens = await engine.join_tokens()
     leader_first = sorted(others, key=lambda node: (not node.leader, node.manager_addr))
     token = tokens.manager if role is Role.MANAGER else tokens.worker

@@ -57,7 +57,7 @@ class SeenSwarmFile:
         except FileNotFoundError:
             return ""
         except OSError as error:
-            raise UnavailableError(f"can't read which Swarm was here: {self._path}: {error.strerror}") from error
+            raise UnavailableError(f"cannot read the Swarm ID from {self._path}: {error.strerror}") from error
 
     def write(self, cluster_id: str) -> None:
         if cluster_id == self.read() and (cluster_id or self._path.exists()):
@@ -68,7 +68,7 @@ class SeenSwarmFile:
             fresh.write_text(f"{cluster_id}\n", encoding="utf-8")
             fresh.replace(self._path)
         except OSError as error:
-            raise UnavailableError(f"can't write down which Swarm is here: {self._path}: {error.strerror}") from error
+            raise UnavailableError(f"cannot write the Swarm ID to {self._path}: {error.strerror}") from error
 
 
 @dataclass
@@ -119,8 +119,8 @@ class HostCluster:
             self._seen.write(id)
         elif seen := self._seen.read():
             raise NotReadyError(
-                f"the Swarm {seen} was here, and {self._named()} is in none now: bring its managers back. If it is "
-                f"lost for good, remove {self._seen}, and another one is founded"
+                f"Swarm {seen} is no longer found at {self._named()}. Restore its managers. If the Swarm is "
+                f"permanently lost, remove {self._seen} to initialise a new one"
             )
         elif self._bootstrap:
             self._seen.write("")  # before one is founded: who can't remember it may not
@@ -142,7 +142,7 @@ class HostCluster:
                 found.append(f"{engine.endpoint}: {info.error or f'its Swarm is {info.swarm_state}'}")
         if not found:
             await self._best_info()
-        raise NotReadyError(f"{self._named()} is no manager with a quorum: {'; '.join(found)}")
+        raise NotReadyError(f"found no manager with a quorum at {self._named()}: {'; '.join(found)}")
 
     async def ends_with(self, instance: InstanceDescription) -> bool:
         """Whether the machine is the last manager, and the Swarm may end with it.
@@ -163,8 +163,8 @@ class HostCluster:
             return True
         if managers & own and not await self._other_way(own):
             raise NotReadyError(
-                f"{self._named()} leads to the Swarm through no other manager than the one that is to leave: "
-                "give the engines of others too"
+                f"cannot remove the only manager that is reachable through {self._named()}: "
+                "name another manager's engine in --host or Host"
             )
         return False
 

@@ -157,7 +157,7 @@ class Moves:
                 await self._clock.sleep(self._random.uniform(0.05, 0.5))
             else:
                 return
-        raise UnavailableError(f"service {service.name} was changed by others {UPDATE_ATTEMPTS} times in a row")
+        raise UnavailableError(f"could not update service {service.name}: {UPDATE_ATTEMPTS} version conflicts in a row")
 
 
 # --- Which node is which machine, and what that says of it: pure.
@@ -225,7 +225,7 @@ def health_of(role: Role, nodes: Sequence[Node]) -> MemberHealth:
         return MemberHealth(Health.HEALTHY, node.leader, f"{len(nodes)} nodes carry its label; remove one by hand")
     if node.state == "down":
         dropped = _is_dropped(role, node)
-        why = ", and its Swarm goes on without it" if dropped else _because(node)
+        why = " and no longer counts towards the quorum" if dropped else _because(node)
         return MemberHealth(Health.UNHEALTHY, detail=f"node is down{why}", dropped=dropped)
     if node.state != "ready":
         return MemberHealth(Health.UNKNOWN, detail=f"node is {node.state}{_because(node)}")
@@ -339,8 +339,9 @@ class Departure:
         nodes = nodes_of(instance, await manager.nodes())
         if sum(node.state == "ready" for node in nodes) > 1:
             raise RejectedError(
-                f"{len(nodes)} nodes carry the label of {instance.id}, and more than one is ready (N19): "
-                f"remove what is wrong by hand: {', '.join(f'{node.id} ({node.hostname})' for node in nodes)}"
+                f"{len(nodes)} nodes carry the label of {instance.id}, and more than one is ready. "
+                f"Remove the wrong ones with `docker node rm`: "
+                f"{', '.join(f'{node.id} ({node.hostname})' for node in nodes)}"
             )
         return nodes
 
@@ -375,7 +376,7 @@ class Departure:
                 await self._clock.sleep(self._random.uniform(0.05, 0.5))
             else:
                 return
-        raise UnavailableError(f"node {node.hostname} was changed by others {UPDATE_ATTEMPTS} times in a row")
+        raise UnavailableError(f"could not update node {node.hostname}: {UPDATE_ATTEMPTS} version conflicts in a row")
 
     async def _drain(self, node: Node, wait_s: float) -> None:
         """Let the node's tasks move. When they don't in time, the node serves on (semantics.md N12, N13)."""
@@ -391,8 +392,8 @@ class Departure:
             await self._update(node, lambda now: now.availability == "active", availability="active")
             await self._moves.end(node)
             raise RejectedError(
-                f"tasks still ran on node {node.hostname} {wait_s:.0f} s after its drain; it serves again. "
-                "See what holds them with: docker node ps"
+                f"the drain of node {node.hostname} was cancelled: tasks were still running after {wait_s:.0f} s. "
+                "The node is active again. List its tasks with `docker node ps`"
             )
         await self._await_moves(node, slots, deadline_s)
 
@@ -407,7 +408,7 @@ class Departure:
         await self._update(node, lambda now: now.availability != "active", availability="pause")
         await self._moves.begin(node)
         if not await self._comes_true(lambda: self._moves.is_over(node), end_s - self._clock.monotonic_s()):
-            log.warning("not all that runs on a node has moved before its drain", node=node.hostname)
+            log.warning("some replicas did not move in time; draining the node anyway", node=node.hostname)
 
     async def _moving(self, node: Node) -> frozenset[Slot]:
         tasks = await (await self._manager()).tasks({"node": [node.id]})
@@ -422,7 +423,7 @@ class Departure:
             return (await owed(await self._manager(), slots)).is_paid(self._clock.monotonic_s() - began_s)
 
         if not await self._comes_true(are_there, deadline_s - began_s):
-            log.warning("not all that ran on a drained node serves elsewhere by now", node=node.hostname)
+            log.warning("some replicas of a drained node are not running elsewhere yet", node=node.hostname)
 
     async def _is_empty(self, node: Node) -> bool:
         """A node that went down, or left, has nothing that could be waited for."""
@@ -442,14 +443,14 @@ class Departure:
             await self._spare_the_last(now)
             await self._update(now, lambda again: again.role == "worker", role="worker")
         if not await self._comes_true(lambda: self._has_left_raft(node), DEMOTE_S):
-            raise UnavailableError(f"node {node.hostname} is still in the raft {DEMOTE_S:.0f} s after its demotion")
+            raise UnavailableError(f"node {node.hostname} is still a Raft member {DEMOTE_S:.0f} s after its demotion")
 
     async def _spare_the_last(self, node: Node) -> None:
         managers = await (await self._manager()).nodes({"role": ["manager"]})
         if len(managers) == 1:
             raise RejectedError(
                 f"node {node.hostname} is the last manager of its cluster: without it the Swarm is lost. "
-                "It goes only when the whole cluster is removed"
+                "To remove it, delete the whole cluster"
             )
 
     async def _has_left_raft(self, node: Node) -> bool:

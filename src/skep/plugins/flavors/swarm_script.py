@@ -98,7 +98,7 @@ def _manager_faults(wanted: SwarmProperties, allocation: Allocation, lenient: bo
         yield Fault("a manager keeps its address and its disk, so Allocation.LogicalIDs must name each one", "Type")
     elif count not in MANAGER_COUNTS:
         yield Fault(
-            f"Allocation.LogicalIDs names {count} managers, and there must be 1, 3, 5 or 7: {_why_not(count)}", "Type"
+            f"Allocation.LogicalIDs names {count} managers, but there must be 1, 3, 5 or 7: {_why_not(count)}", "Type"
         )
     if wanted.swarm_join_ip and wanted.swarm_join_ip not in allocation.logical_ids:
         yield Fault("must be one of Allocation.LogicalIDs", "SwarmJoinIP")
@@ -106,25 +106,25 @@ def _manager_faults(wanted: SwarmProperties, allocation: Allocation, lenient: bo
 
 def _why_not(count: int) -> str:
     if count > max(MANAGER_COUNTS):
-        return "each one more makes every write slower"
-    return f"a majority of {count} is {count // 2 + 1}, so {count} survive the loss of no more than {count - 1} do"
+        return "each additional manager slows down writes"
+    return f"a majority of {count} is {count // 2 + 1}, so {count} managers tolerate no more failures than {count - 1}"
 
 
 def _logical_id_faults(allocation: Allocation) -> Iterator[Fault]:
     for logical_id in dict.fromkeys(allocation.logical_ids):
         if not _is_plain(logical_id):
-            yield Fault(f"LogicalID {logical_id!r} may hold letters, digits, blanks and ._:/@+=,- only")
+            yield Fault(f"LogicalID {logical_id!r} may contain only letters, digits, spaces and ._:/@+=,-")
         if allocation.logical_ids.count(logical_id) > 1:
             yield Fault(f"LogicalID {logical_id} specified more than once")
 
 
 def _label_faults(name: str, value: str, path: str) -> Iterator[Fault]:
     if not _NAME.fullmatch(name):
-        yield Fault("a label's name may hold letters, digits and ._/- only", path)
+        yield Fault("a label's name may contain only letters, digits and ._/-", path)
     if name.startswith(_RESERVED):
-        yield Fault("this label is skep's own", path)
+        yield Fault("this label is reserved for skep", path)
     if not _is_plain(value):
-        yield Fault("a label's value may hold letters, digits, blanks and ._:/@+=,- only", path)
+        yield Fault("a label's value may contain only letters, digits, spaces and ._:/@+=,-", path)
 
 
 def check_labels(labels: Mapping[str, str]) -> None:
@@ -132,8 +132,8 @@ def check_labels(labels: Mapping[str, str]) -> None:
     for name, value in labels.items():
         if not _is_plain(value):
             raise RejectedError(
-                f"{value!r} can't become the engine's label {name}, which may hold letters, digits, blanks and "
-                "._:/@+=,- only"
+                f"{value!r} is not valid for the engine label {name}, which may contain only letters, digits, "
+                "spaces and ._:/@+=,-"
             )
 
 

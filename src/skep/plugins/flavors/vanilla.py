@@ -75,7 +75,7 @@ class VanillaProperties(Properties):
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         if given.get("Init") and given.get(FIELD):
-            yield Fault("takes the place of Init: give one of them", FIELD)
+            yield Fault("cannot be used together with Init", FIELD)
 
 
 class VanillaFlavor:

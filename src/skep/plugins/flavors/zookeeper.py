@@ -50,7 +50,7 @@ class ZookeeperFlavor:
             raise RejectedError("Manager nodes require an assigned logical ID")
         members = list(allocation.logical_ids)
         if spec.logical_id not in members:
-            raise RejectedError(f"{spec.logical_id} is none of the group's LogicalIDs: {', '.join(members)}")
+            raise RejectedError(f"{spec.logical_id} is not one of the group's LogicalIDs: {', '.join(members)}")
         script = _docker_script if wanted.use_docker else _native_script
         return replace(spec, init=after(spec.init, script(members, members.index(spec.logical_id) + 1)))
 
@@ -81,7 +81,7 @@ def _faults(allocation: Allocation) -> Iterator[Fault]:
         yield Fault(f"an ensemble has at most {MEMBERS_MAX} members")
     for logical_id in dict.fromkeys(allocation.logical_ids):
         if not _is_address(logical_id):
-            yield Fault(f"LogicalID {logical_id} is no IP address")
+            yield Fault(f"LogicalID {logical_id} is not an IP address")
         if allocation.logical_ids.count(logical_id) > 1:
             yield Fault(f"LogicalID {logical_id} specified more than once")
 

@@ -126,10 +126,10 @@ class TerraformFolder:
             return known
         try:
             if not stat.S_ISREG(status.st_mode):
-                raise ValueError("it is no plain file")
+                raise ValueError("not a regular file")
             machine = decoded(name, file.read_bytes())
         except (ValueError, PermissionError) as error:
-            log.warning("a file is no machine", file=str(file), error=str(error))
+            log.warning("ignoring an invalid machine file", file=str(file), error=str(error))
             return _Known(mark, None)
         return _Known(mark, Kept(machine, status.st_mtime, file.name.endswith(_GOING)))
 
@@ -185,7 +185,7 @@ class TerraformFolder:
         if why := writable_by_others(self.path):
             raise RefusedError(
                 f"{why}, and Terraform would run what they put into {self.path}: choose a folder of your own with "
-                "--dir, or take the right to write from others with chmod go-w"
+                "--dir, or remove their write permission with chmod go-w"
             )
         if strange := names_of_others(entry for entry in os.scandir(self.path) if _READ.fullmatch(entry.name)):
             raise RefusedError(
@@ -220,7 +220,7 @@ class TerraformFolder:
         while not _taken(descriptor):
             if self._clock.monotonic_s() >= end_s:
                 raise UnavailableError(
-                    f"another process has worked in {self.path} for {LOCK_WAIT_S:g} s; see who has "
+                    f"{self.path} has been locked for {LOCK_WAIT_S:g} s; check which process has "
                     f"{self._own / 'lock'} open"
                 )
             await self._clock.sleep(LOCK_POLL_S)
@@ -275,7 +275,7 @@ class TerraformFolder:
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
-            raise UnavailableError(f"could not make the folder {folder}: {error.strerror}") from error
+            raise UnavailableError(f"could not create the folder {folder}: {error.strerror}") from error
 
 
 def names_of_others(entries: Iterable[os.DirEntry[str]]) -> list[str]:

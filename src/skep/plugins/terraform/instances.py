@@ -160,8 +160,8 @@ class _Round:
         self._withdraw(job, is_there=address in self.before)
         return {
             job.name: RefusedError(
-                f"Terraform would not only change {address} but {told}, which this plugin did not make: "
-                f"apply that by hand in {self.folder.path} first"
+                f"to change {address}, Terraform would also {told}, which this plugin does not manage. "
+                f"Apply those changes manually in {self.folder.path} first"
             )
         }
 
@@ -201,8 +201,8 @@ class _Round:
         answers: Answers = {}
         for address, job in work.items():
             errors = _errors_of(outcome, address, job.name) or outcome.errors
-            text = redacted(Outcome(False, tuple(errors)).text, inits) or "it is not in the state afterwards"
-            verb = "make" if self._is_wanted(job) else "remove"
+            text = redacted(Outcome(False, tuple(errors)).text, inits) or "Terraform's state does not show the change"
+            verb = "create" if self._is_wanted(job) else "destroy"
             answers[job.name] = RejectedError(f"could not {verb} {address}: {text}")
             self._withdraw(job, is_there=address in there)
         return answers
@@ -330,7 +330,7 @@ class TerraformInstances:
                 log.warning("could not look for unfinished machines", error=str(error))
                 is_well = False
             except Exception:
-                log.exception("looking for unfinished machines failed in a way that nobody planned for")
+                log.exception("looking for unfinished machines failed with an unexpected error")
                 is_well = False
             pause_s = FINISH_PAUSE_S if is_well else min(2 * pause_s, FINISH_PAUSE_MAX_S)
             await self._clock.sleep(pause_s)

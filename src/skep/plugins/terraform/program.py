@@ -188,7 +188,7 @@ class TerraformProgram:
             except TimeoutError as error:
                 await _interrupted(process, self._timeouts.end_s)
                 raise UnavailableError(
-                    f"{Path(self._program).name} {arguments[0]} did nothing for {timeout_s:g} s and was interrupted"
+                    f"{Path(self._program).name} {arguments[0]} made no progress for {timeout_s:g} s and was stopped"
                 ) from error
             except asyncio.CancelledError:
                 if arguments[0] != "apply" and process.poll() is None:
@@ -219,7 +219,7 @@ def outcome(code: int, out: bytes, err: bytes) -> Outcome:
     told = [line.diagnostic for line in lines if line.diagnostic and line.diagnostic.severity == "error"]
     errors = [Diagnostic(d.summary, d.detail, d.address, d.range.filename if d.range else "") for d in told]
     if code and not errors:
-        errors = [Diagnostic(_plain(err) or _plain(out) or f"it ended with exit code {code}")]
+        errors = [Diagnostic(_plain(err) or _plain(out) or f"the command exited with code {code}")]
     changes = {line.change.resource.addr: line.change.action for line in lines if line.change is not None}
     return Outcome(code == 0, tuple(errors), changes)
 

@@ -123,7 +123,7 @@ def encoded(name: str, wanted: Wanted, spec: InstanceSpec) -> bytes:
             value["hostname"] = _raw(name)
     elif spec.init:
         kinds = ", ".join(KINDS)
-        raise RejectedError(f"resource type {wanted.type}: its Init can't be handed over; types that take one: {kinds}")
+        raise RejectedError(f"resource type {wanted.type} does not support Init; supported types: {kinds}")
     note = {"skep": {"Tags": dict(spec.tags), "LogicalID": spec.logical_id}}
     return msgspec.json.encode({"//": note, "resource": {wanted.type: {name: value}}})
 
@@ -150,7 +150,9 @@ def _given_tags(raw: msgspec.Raw | None, kind: Kind) -> dict[str, str]:
     try:
         given = msgspec.json.decode(raw, type=dict[str, str | int | float | bool] | list[str])
     except msgspec.DecodeError as error:
-        raise RejectedError(f"tags can't be added to {'.'.join(kind.tags)}: that is no map or list of texts") from error
+        raise RejectedError(
+            f"tags can't be added to {'.'.join(kind.tags)}: it must be a map or a list of strings"
+        ) from error
     if isinstance(given, list):
         return _parted(given)
     return {name: text if isinstance(text, str) else str(text).lower() for name, text in given.items()}
@@ -172,7 +174,7 @@ def _put_init(value: Fields, kind: Kind, init: str) -> None:
         _set(value, kind.init, joined)
     except (msgspec.DecodeError, ValueError) as error:
         raise RejectedError(
-            f"Init can't be added to {'.'.join(kind.init)}: that is no text in the properties"
+            f"Init can't be added to {'.'.join(kind.init)}: the existing value is not a valid string"
         ) from error
 
 
@@ -207,7 +209,9 @@ def _set(value: Fields, path: tuple[str, ...], change: Callable[[msgspec.Raw | N
     try:
         [inner] = msgspec.json.decode(raw, type=list[Fields]) if raw is not None and is_list else [_fields(raw)]
     except (msgspec.DecodeError, ValueError) as error:
-        raise RejectedError(f"{name} in the properties has to be an object, for tags and Init go into it") from error
+        raise RejectedError(
+            f"{name} in the properties must be an object, because tags and Init are added to it"
+        ) from error
     _set(inner, path[1:], change)
     value[name] = _raw([inner] if is_list else inner)
 
@@ -228,7 +232,7 @@ def decoded(name: str, text: bytes) -> Machine:
         raise ValueError(str(error)) from error
     found = [(type, resources[name]) for type, resources in file.resource.items() if name in resources]
     if len(found) != 1 or sum(map(len, file.resource.values())) != 1:
-        raise ValueError(f"it does not hold the one resource {name}")
+        raise ValueError(f"the file must contain exactly one resource, named {name}")
     [(type, value)] = found
     if comment is not None and comment.skep is not None:
         return Machine(name, type, comment.skep.tags, comment.skep.logical_id)

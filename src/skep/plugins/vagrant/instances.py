@@ -75,7 +75,7 @@ class VagrantInstances:
         files = self._files(spec, machine)
         name = machine_name(spec.tags.get(REQUEST_TAG, ""))
         async with self._turn(name):
-            with self._disk(f"make machine {name}"):
+            with self._disk(f"create machine {name}"):
                 await self._made(name, machine, files)
         return name
 
@@ -93,7 +93,7 @@ class VagrantInstances:
             await self._gone(name)
         self._folders.begin(name, files)
         path = self._folders.path(name)
-        log.info("a machine is being made", machine=name, log=str(path / LOG))
+        log.info("creating machine", machine=name, log=str(path / LOG))
         try:
             with self._folders.claimed(name):
                 self._rising.add(name)
@@ -104,7 +104,7 @@ class VagrantInstances:
         finally:
             self._rising.discard(name)
         self._folders.finish(name)
-        log.info("a machine is up", machine=name)
+        log.info("machine created", machine=name)
 
     def _known(self, name: str) -> Folder | None:
         """RejectedError for a machine that is there, and of which nobody knows whose it is."""
@@ -112,7 +112,7 @@ class VagrantInstances:
             return self._folders.find(name)
         except ValueError as error:
             raise RejectedError(
-                f"machine {name} in {self._folders.folder} is there, but {error}: destroy it"
+                f"machine {name} in {self._folders.folder} already exists, but {error}; destroy it first"
             ) from error
 
     def _tell(self, name: str, error: SkepError, script: str) -> None:
@@ -124,7 +124,7 @@ class VagrantInstances:
         except OSError as refusal:
             kept = f"not kept: {refusal.strerror}"
         log.warning(
-            "a machine could not be made",
+            "could not create machine",
             machine=name,
             error=first.rstrip(":"),
             said="".join(words[-1:]).strip(),
@@ -136,7 +136,7 @@ class VagrantInstances:
         try:
             await self._gone(name)
         except SkepError as second:
-            return type(error)(f"{error}\nand what was made of {name} is still there: {second}")
+            return type(error)(f"{error}\ncould not destroy the partly created machine {name}: {second}")
         return error
 
     async def destroy(self, instance: str) -> None:
@@ -145,7 +145,7 @@ class VagrantInstances:
         if not is_machine_name(instance):
             return
         async with self._turn(instance):
-            with self._disk(f"remove machine {instance}"):
+            with self._disk(f"destroy machine {instance}"):
                 if self._folders.stage(instance) is not None:
                     await self._gone(instance)
 
@@ -163,7 +163,7 @@ class VagrantInstances:
                     raise
             self._folders.remove(name)
         self._failures.pop(name, None)
-        log.info("a machine is gone", machine=name)
+        log.info("machine destroyed", machine=name)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """In the order of the names. Folders that are no machines are passed over, and so are those that are coming
@@ -179,7 +179,7 @@ class VagrantInstances:
         try:
             return self._folders.find(name)
         except ValueError as error:
-            log.warning("a folder is no machine", folder=str(self._folders.path(name)), error=str(error))
+            log.warning("ignoring an invalid machine folder", folder=str(self._folders.path(name)), error=str(error))
         return None
 
     def _description(self, folder: Folder) -> InstanceDescription:
@@ -204,10 +204,10 @@ class VagrantInstances:
                 if self._folders.stage(name) in {None, Stage.DONE}:
                     return
                 try:
-                    with self._disk(f"remove machine {name}"):
+                    with self._disk(f"destroy machine {name}"):
                         await self._gone(name)
                 except SkepError as error:
-                    log.warning("a machine could not be removed", machine=name, error=str(error))
+                    log.warning("could not destroy machine", machine=name, error=str(error))
 
     @asynccontextmanager
     async def _turn(self, name: str) -> AsyncIterator[None]:

@@ -369,7 +369,7 @@ def _lock(descriptor: int, name: str) -> None:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError as error:
-        raise UnavailableError(f"another process is at work on machine {name}") from error
+        raise UnavailableError(f"another process has locked machine {name}") from error
 
 
 def notes_folder(folder: Path, given: str) -> Path:

@@ -118,7 +118,7 @@ _CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
 _UNUSABLE = re.compile(
     r"No usable default provider|isn't\s+usable on this system|The provider '[^']*' could not be found"
 )
-CHOOSE = "the property Provider or VAGRANT_DEFAULT_PROVIDER chooses another provider"
+CHOOSE = "choose another provider with the property Provider or with VAGRANT_DEFAULT_PROVIDER"
 _ECHO = re.compile(r"^(?:\s*[\w.-]+: )?\s*\++ ")
 """What a shell with `set -x` prints of the script that it runs, behind Vagrant's name of the machine."""
 LINE_MIN = 8
@@ -169,13 +169,13 @@ class Vagrant:
             pid = at_work(folder)
             if pid is None:
                 return
-            log.warning("a vagrant that was left at work is stopped", machine=folder.name, pid=pid, signal=number.name)
+            log.warning("stopping an orphaned vagrant process", machine=folder.name, pid=pid, signal=number.name)
             _signal(pid, number)
             with suppress(TimeoutError):
                 await self._ended(folder)
                 _signal(pid, signal.SIGKILL)
         if pid := at_work(folder):
-            raise UnavailableError(f"vagrant (process {pid}) is at work in {folder} and can't be stopped")
+            raise UnavailableError(f"vagrant (process {pid}) is still running in {folder} and can't be stopped")
 
     async def _ended(self, folder: Path) -> None:
         """TimeoutError if it takes too long."""
@@ -190,7 +190,9 @@ class Vagrant:
             status = await unless_idle(process.wait(), process.pid, idle_s)
         except TimeoutError as error:
             await self._stop(process)
-            raise UnavailableError(f"{said} did nothing for {idle_s:.0f} s{_quoted(folder / LOG, script)}") from error
+            raise UnavailableError(
+                f"{said} made no progress for {idle_s:.0f} s{_quoted(folder / LOG, script)}"
+            ) from error
         except BaseException:
             await self._stop(process)
             raise
@@ -252,7 +254,7 @@ def _log_or_nothing(folder: Path) -> int:
     except OSError as error:
         if error.errno not in FULL:
             raise
-    log.warning("the disk is full: what vagrant says is lost", machine=folder.name)
+    log.warning("the disk is full: discarding vagrant's output", machine=folder.name)
     return os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)
 
 
