@@ -22,9 +22,9 @@ from tests.plugins.vagrant_machines import HandClock, lives, names, spec
 MAKER = """
 import asyncio, sys
 from pathlib import Path
-from skep.adapters.clock import SystemClock
-from skep.plugins.vagrant import VagrantInstances
-from skep.plugins.vagrant_process import Vagrant
+from skep.clock import SystemClock
+from skep.plugins.vagrant.instances import VagrantInstances
+from skep.plugins.vagrant.process import Vagrant
 from tests.plugins.vagrant_machines import spec
 
 asyncio.run(VagrantInstances(Path(sys.argv[1]), SystemClock(), None, Vagrant(sys.argv[2])).provision(spec("one")))
