@@ -1,11 +1,11 @@
-"""The time of this machine."""
+"""The system clock."""
 
 import asyncio
 import time
 
 
 class SystemClock:
-    """ports.Clock over the operating system; `monotonic_s` stands still while the machine sleeps."""
+    """Implements ports.Clock. `monotonic_s` stops while the host is suspended."""
 
     def monotonic_s(self) -> float:
         return time.monotonic()

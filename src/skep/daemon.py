@@ -1,4 +1,7 @@
-"""Builds and runs `skep serve`: settings to adapters to tasks; `skep down`."""
+"""Builds and runs `skep serve`, and implements `skep down`.
+
+This is the composition root: it creates the adapters from the settings and runs them in one task group.
+"""
 
 import asyncio
 import gc
@@ -50,65 +53,17 @@ from skep.settings.folders import home_or_root, plugins_folder
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets, check_alone
 
-# --- Everything of a controller taken back from the clusters of the settings, without a controller that runs.
-
-
-async def remove_workloads(clusters: Sequence[StaticCluster], engines: Engines, controller: str) -> tuple[str, ...]:
-    """Remove its containers and services; what was removed, in words. Volumes are their users' and stay.
-
-    UnavailableError before anything is removed where an engine does not answer: what is on it can't be known.
-    """
-    endpoints = dict.fromkeys(endpoint for cluster in clusters for endpoint in cluster.endpoints)
-    reached = [engines.engine(endpoint) for endpoint in endpoints]
-    kinds = await asyncio.gather(*map(_kind, reached))
-    removed: list[str] = []
-    for engine, kind in zip(reached, kinds, strict=True):
-        if kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
-            removed += await _remove_containers(engine, controller)
-        elif kind is ClusterKind.SWARM:
-            removed += await _remove_services(engine, controller)
-    return tuple(removed)
-
-
-async def _kind(engine: Engine) -> ClusterKind:
-    try:
-        return kind_of(await engine.info())
-    except UnavailableError as error:
-        raise UnavailableError(
-            f"nothing was removed, since an engine of the settings does not answer: {error}. "
-            "Take it out of the settings to leave what is on it"
-        ) from error
-
-
-async def _remove_containers(engine: Engine, controller: str) -> list[str]:
-    """Those of workloads alone: a machine is a container too."""
-    ours = await engine.containers({CONTROLLER_LABEL: controller, WORKLOAD_LABEL: ""})
-    await asyncio.gather(*(engine.remove_container(container.id) for container in ours))
-    return [f"container {container.name} on {engine.endpoint}" for container in ours]
-
-
-async def _remove_services(engine: Engine, controller: str) -> list[str]:
-    """Asked of each manager in turn: the first one leaves nothing for the others."""
-    listed = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
-    ours = [service for service in listed if WORKLOAD_LABEL in service.labels]
-    await asyncio.gather(*(engine.remove_service(service.id) for service in ours))
-    return [f"service {service.name} through {engine.endpoint}" for service in ours]
-
-
-# --- The composition root: settings to adapters to one task group. The only file that names concrete adapters.
-
 log = structlog.get_logger()
 
 DISPLACED_LOOK_S = 1.0
-"""How often it is looked whether the state directory is there: a question to the kernel, and to nobody else."""
+"""How often to check that the state directory still exists. The check is local and cheap."""
 
 
 @dataclass(frozen=True, slots=True)
 class OwnEngine:
-    """This host's own engine.
+    """This host's engine.
 
-    `images` is one for the whole process: it asks a registry once, and builds once for all machines that boot side by
-    side.
+    `images` is shared by the whole process, so that machines that boot together need only one pull or build.
     """
 
     engine: DockerEngine
@@ -116,10 +71,10 @@ class OwnEngine:
 
 
 class Daemon(Core):
-    """The core, and what of its host a request may ask for. Implements server.front.Front."""
+    """The control plane, plus the API calls that concern this host."""
 
     def __init__(self, world: World, options: Options, settings: Settings, own: OwnEngine | NotFoundError) -> None:
-        """`own`: or why there is none."""
+        """`own` is this host's engine, or the error that explains why it has none."""
         super().__init__(world, options)
         self._settings, self._own = settings, own
 
@@ -138,34 +93,33 @@ class Daemon(Core):
 def serve(
     settings: Settings, wording: Sequence[structlog.typing.Processor] = (), state_dir_with: str = "--state-dir"
 ) -> None:
-    """Run until SIGTERM or SIGINT. SkepError, or a group of them, says in words why it could not.
+    """Runs until SIGTERM or SIGINT. Raises SkepError, or a group of them, on failure.
 
-    `wording` is the log's; `state_dir_with`: how this program is told another state directory.
+    `wording` rewrites log lines. `state_dir_with` names the flag or variable for the state directory in errors.
     """
     configure(settings.log_level, settings.log_format, wording)
     keep_pauses_short()
     while asyncio.run(_serve(settings, state_dir_with)):
-        log.info("starting anew")
-    # All is closed. Without this the interpreter searches everything for garbage on its way out: 0.4 s of CPU.
+        log.info("restarting")
+    # Everything is closed. Skipping the garbage collection at exit saves 0.4 s of CPU.
     gc.freeze()
 
 
 def tear_down(settings: Settings) -> tuple[str, ...]:
-    """Remove every workload on the clusters of the settings, and every machine, network, volume and document of this
-    controller; what was removed, in words.
+    """Removes the controller's workloads, machines, networks, volumes and documents. Returns their descriptions.
 
-    RefusedError while a server holds the state directory: it would make them again.
+    Raises RefusedError while a server holds the state directory, because it would recreate them.
     """
     return asyncio.run(_tear_down(settings))
 
 
 async def _serve(settings: Settings, state_dir_with: str) -> bool:
-    """Until it is told to stop, or its state directory is not there any more: then True, for it has to begin anew."""
+    """Serves until stopped. Returns True if the state directory was removed or replaced, which needs a restart."""
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for signal_number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(signal_number, stop.set)
-    _check_shown(settings)
+    _check_client_certificates(settings)
     certificates = _certificates(settings)
     if certificates:
         loop.add_signal_handler(signal.SIGHUP, certificates.look)
@@ -181,44 +135,46 @@ async def _serve(settings: Settings, state_dir_with: str) -> bool:
                 group.create_task(small_steps(), name="garbage"),
                 group.create_task(_stop_when_displaced(store, stop), name="state directory"),
             ]
-            await _answer(settings, daemon, certificates, stop)
+            await _serve_api(settings, daemon, certificates, stop)
             for task in (core, *beside):
                 task.cancel()
         is_displaced = bool(store.displaced())
         if is_displaced and await store.write_anew():
-            log.warning("what the state directory held is written anew", state_dir=str(settings.state_dir))
+            log.warning("recreated the state directory", state_dir=str(settings.state_dir))
     log.info("stopped")
     return is_displaced
 
 
 async def _stop_when_displaced(store: SqliteStore, stop: asyncio.Event) -> None:
-    """Nothing that is written would last, and another server could start on a directory of the same name."""
-    while not (why := store.displaced()):  # noqa: ASYNC110 - nobody tells who holds a file that it was unlinked
+    """Stops if the state directory disappears: writes would be lost, and a second server could start there."""
+    while not (why := store.displaced()):  # noqa: ASYNC110 - no event signals an unlinked file
         await asyncio.sleep(DISPLACED_LOOK_S)
     log.error(why)
-    await asyncio.sleep(DISPLACED_LOOK_S)  # until all of it is removed, or what replaces it is whole
+    await asyncio.sleep(DISPLACED_LOOK_S)  # let the removal or replacement finish
     stop.set()
 
 
-def _check_shown(settings: Settings) -> None:
-    """RefusedError where engines would be shown a certificate that is not for clients."""
+def _check_client_certificates(settings: Settings) -> None:
+    """Raises RefusedError if a cluster's certificate is not valid for clients."""
     shown = [one for one in settings.cluster_tls if one.endpoints and one.files.cert]
     if shown:
-        from skep.certificates.folder import check_for_clients  # noqa: PLC0415 - only for those who need it
+        from skep.certificates.folder import check_for_clients  # noqa: PLC0415 - slow to import
 
         for one in shown:
             check_for_clients(one.cluster, one.files.cert)
 
 
 def _certificates(settings: Settings) -> Certificates | None:
-    """RefusedError where they are of no use: before anything else is begun."""
+    """Loads the server's TLS files. Raises RefusedError if they are unusable."""
     if not settings.tls_listen:
         return None
     return Certificates(ServerFiles(settings.tls_cert, settings.tls_key, settings.tls_client_ca))
 
 
-async def _answer(settings: Settings, daemon: Daemon, certificates: Certificates | None, stop: asyncio.Event) -> None:
-    """Until `stop`, on the socket and, where that was asked for, on a loopback address and over TLS."""
+async def _serve_api(
+    settings: Settings, daemon: Daemon, certificates: Certificates | None, stop: asyncio.Event
+) -> None:
+    """Serves the API until `stop`: on the socket and, if configured, on loopback HTTP and TLS."""
     api = create_api(daemon)
     async with asyncio.TaskGroup() as group:
         group.create_task(ApiServer(settings.socket, api).serve(stop), name="api")
@@ -231,7 +187,7 @@ async def _answer(settings: Settings, daemon: Daemon, certificates: Certificates
 async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) -> Daemon:
     engines, hub, clock = _engines(settings), Hub(), SystemClock()
     stack.push_async_callback(engines.close)
-    own = _own_engine_or_why(settings, engines)
+    own = _own_engine_or_error(settings, engines)
     static = EngineBook(settings.clusters, engines, clock, hub.cluster_changed)
     clusters = ClusterBook(store, engines, clock, hub.cluster_changed, static)
     instances: dict[str, InstancePlugin] = {
@@ -240,15 +196,15 @@ async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) 
         "instance-simulator": SimulatorInstances(clock),
     }
     flavors = _flavors(clusters, engines, clock)
-    elsewhere = _elsewhere([*instances, *flavors, "flavor-combo"])
-    stack.push_async_callback(elsewhere.close)
-    # Combos are looked up among these too, but for combos within combos, which they know themselves.
-    flavors["flavor-combo"] = ComboFlavor(PluginRegistry(instances, flavors, elsewhere))
+    external = _external_plugins([*instances, *flavors, "flavor-combo"])
+    stack.push_async_callback(external.close)
+    # A combo looks up its flavors in this registry, and handles nested combos itself.
+    flavors["flavor-combo"] = ComboFlavor(PluginRegistry(instances, flavors, external))
     world = World(
         store=store,
         clock=clock,
         rng=random.SystemRandom(),
-        plugins=PluginRegistry(instances, flavors, elsewhere, elsewhere.socket_of),
+        plugins=PluginRegistry(instances, flavors, external, external.socket_of),
         watched=instances,
         secrets=await StoredSecrets.of(store, settings.state_dir / KEY_FILE),
         engines=engines,
@@ -261,7 +217,7 @@ async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) 
 
 
 def _flavors(clusters: ClusterBook, engines: DockerEngines, clock: SystemClock) -> dict[str, FlavorPlugin]:
-    """Those that hold no others."""
+    """The built-in flavors, except combo."""
     fetch = UrlFetch()
     return {
         "flavor-swarm": SwarmFlavor(clusters, engines, clock, fetch=fetch),
@@ -270,37 +226,37 @@ def _flavors(clusters: ClusterBook, engines: DockerEngines, clock: SystemClock) 
     }
 
 
-def _elsewhere(built_in: Sequence[str]) -> PluginFolder:
-    """Plugins that are programs of their own, InfraKit's or skep's."""
+def _external_plugins(built_in: Sequence[str]) -> PluginFolder:
+    """Plugins that run as separate programs."""
     folder = plugins_folder(os.environ)
-    return PluginFolder(folder, f"; built in are {', '.join(sorted(built_in))}, and others have sockets in {folder}")
+    return PluginFolder(folder, f"; built-in plugins: {', '.join(sorted(built_in))}; others need a socket in {folder}")
 
 
 def _files(settings: Settings) -> Path:
-    """Where the file plugin's machines are."""
+    """The directory of the file plugin's machines."""
     return settings.state_dir / "instances"
 
 
 def _own_engine(settings: Settings, engines: DockerEngines) -> OwnEngine:
-    """NotFoundError where this host has none."""
+    """Raises NotFoundError if this host has no engine."""
     engine = engines.engine(find_engine(settings.engine, os.environ, home_or_root(), settings.state_dir))
     return OwnEngine(engine, NodeImages(engine, settings.pull_timeout_s))
 
 
-def _own_engine_or_why(settings: Settings, engines: DockerEngines) -> OwnEngine | NotFoundError:
-    """Who names clusters in the settings needs no engine on this host; NotFoundError is raised for all others."""
+def _own_engine_or_error(settings: Settings, engines: DockerEngines) -> OwnEngine | NotFoundError:
+    """A local engine is optional if the settings name clusters. Otherwise NotFoundError is raised."""
     try:
         return _own_engine(settings, engines)
     except NotFoundError as error:
         if not settings.clusters:
             raise
-        # Nobody has asked for machines yet; whoever does, is told the same.
-        log.debug("no machines can be made on this host", reason=str(error))
+        # Debug level is enough: a request for machines gets the same error.
+        log.debug("cannot create machines on this host", reason=str(error))
         return error
 
 
 def _engines(settings: Settings) -> DockerEngines:
-    """This host's own engine takes its TLS files from the environment, as docker's client does."""
+    """This host's engine takes its TLS files from the environment, as the Docker CLI does."""
     home, given = home_or_root(), settings.engine or os.environ.get("DOCKER_HOST", "")
     own = host_tls(os.environ, home) if given.startswith("tcp://") else None
     tls = ({given: own} if own else {}) | dict(settings.tls())
@@ -339,6 +295,9 @@ async def _docker_instances(
     return instances
 
 
+# --- skep down
+
+
 async def _tear_down(settings: Settings) -> tuple[str, ...]:
     async with AsyncExitStack() as stack:
         store = SqliteStore(settings.state_dir / "skep.db")
@@ -354,10 +313,52 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
 
 
 async def _remove_machines(settings: Settings, engines: DockerEngines) -> tuple[str, ...]:
-    """Where there is no engine, there is nothing on it to remove."""
+    """Does nothing if this host has no engine."""
     try:
         own = _own_engine(settings, engines)
     except NotFoundError:
         return ()
     instances = await _docker_instances(settings, own, engines)
     return await instances.remove_everything() if isinstance(instances, DockerInstances) else ()
+
+
+async def remove_workloads(clusters: Sequence[StaticCluster], engines: Engines, controller: str) -> tuple[str, ...]:
+    """Removes the controller's containers and services, and returns their descriptions. Volumes are kept.
+
+    If an engine is unreachable, raises UnavailableError before removing anything.
+    """
+    endpoints = dict.fromkeys(endpoint for cluster in clusters for endpoint in cluster.endpoints)
+    reached = [engines.engine(endpoint) for endpoint in endpoints]
+    kinds = await asyncio.gather(*map(_kind, reached))
+    removed: list[str] = []
+    for engine, kind in zip(reached, kinds, strict=True):
+        if kind in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
+            removed += await _remove_containers(engine, controller)
+        elif kind is ClusterKind.SWARM:
+            removed += await _remove_services(engine, controller)
+    return tuple(removed)
+
+
+async def _kind(engine: Engine) -> ClusterKind:
+    try:
+        return kind_of(await engine.info())
+    except UnavailableError as error:
+        raise UnavailableError(
+            f"nothing was removed, because an engine in the settings is unreachable: {error}. "
+            "To skip that engine and leave its containers, remove it from the settings"
+        ) from error
+
+
+async def _remove_containers(engine: Engine, controller: str) -> list[str]:
+    """Removes workload containers only, not machines."""
+    ours = await engine.containers({CONTROLLER_LABEL: controller, WORKLOAD_LABEL: ""})
+    await asyncio.gather(*(engine.remove_container(container.id) for container in ours))
+    return [f"container {container.name} on {engine.endpoint}" for container in ours]
+
+
+async def _remove_services(engine: Engine, controller: str) -> list[str]:
+    """Called for each manager in turn. Later managers of the same Swarm find nothing left."""
+    listed = await engine.services({"label": [f"{CONTROLLER_LABEL}={controller}"]})
+    ours = [service for service in listed if WORKLOAD_LABEL in service.labels]
+    await asyncio.gather(*(engine.remove_service(service.id) for service in ours))
+    return [f"service {service.name} through {engine.endpoint}" for service in ours]

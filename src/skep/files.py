@@ -1,4 +1,4 @@
-"""Files."""
+"""Directory locks, messages for unreadable files, and detection of changed files."""
 
 import fcntl
 import os
@@ -9,24 +9,24 @@ from time import monotonic, sleep
 
 from skep.model.errors import UnavailableError
 
-# --- One writer in a folder at a time, among processes.
-
 LOCK_WAIT_S = 10.0
-"""Whoever writes is done in a moment: one that takes longer hangs, or was stopped."""
+"""Writes are quick, so a process that holds the lock longer is hung or stopped."""
 LOCK_POLL_S = 0.02
 
 
 @contextmanager
 def alone_in(folder: Path, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
-    """Nobody else holds the folder's lock; the kernel lets go of it however the process ends. UnavailableError when
-    somebody keeps it."""
+    """Locks a directory against other processes. Raises UnavailableError on timeout.
+
+    The kernel releases the lock if the process dies.
+    """
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         end_s = monotonic() + wait_s
         while not _locked(descriptor):
             if monotonic() >= end_s:
                 raise UnavailableError(
-                    f"another process has kept {folder} locked for {wait_s:g} s; see who has it open"
+                    f"another process has kept {folder} locked for {wait_s:g} s; find it with `lslocks`"
                 )
             sleep(LOCK_POLL_S)
         yield
@@ -42,32 +42,27 @@ def _locked(descriptor: int) -> bool:
     return True
 
 
-# --- Why a file can't be read, in words that let somebody mend it.
-
-
 def unreadable(what: str, path: str, error: OSError) -> str:
     """`can't read the key /x/key.pem: Permission denied (mode 0600, uid 0; this process is uid 1000)`."""
     return f"can't read the {what} {path}: {error.strerror}{owner(path, error)}"
 
 
 def owner(path: str, error: OSError) -> str:
-    """Behind the error's own words: the file's mode and uid, and this process's; empty where it is not about rights."""
+    """A suffix for permission errors, with the file's mode and owner and this process's uid; otherwise empty."""
     if not isinstance(error, PermissionError):
         return ""
     try:
         found = Path(path).stat()
     except OSError:
-        return f" (a folder above it; this process is uid {os.geteuid()})"
+        return f" (on a parent directory; this process is uid {os.geteuid()})"
     return f" (mode {found.st_mode & 0o7777:04o}, uid {found.st_uid}; this process is uid {os.geteuid()})"
 
-
-# --- Whether files were written since they were read.
 
 Stamps = tuple[tuple[int, ...], ...]
 
 
 def stamps(paths: Iterable[str]) -> Stamps:
-    """Differ when a file was written or replaced; empty for one that is not there."""
+    """Values that change when a file is written or replaced. A missing file's stamp is empty."""
     return tuple(map(_stamp, paths))
 
 

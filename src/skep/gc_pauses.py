@@ -1,13 +1,12 @@
-"""Python's garbage collector, kept from stopping everybody for long.
+"""Keeps garbage collection pauses short.
 
-A full collection looks at every object that there is: with ten thousand workloads it takes a second, in which nobody is
-answered (`bench/workload_status.py`). What has outlived one is set aside (`gc.freeze`), so that the next looks only at
-what came since. Nearly all that ends is freed by its count of references, set aside or not; what only the collector can
-free is found once an hour, when all is looked at again.
+With 10,000 workloads, a full collection blocks all requests for a second (`bench/workload_status.py`). Its survivors
+are therefore frozen (`gc.freeze`), and the next one scans only newer objects. Reference counting still frees frozen
+objects. Once an hour everything is unfrozen, so that cycles are collected too.
 
-Python counts how many objects there are more than at the last collection, and not how many are new: where new ones
-take the place of old ones, as in each turn of a key that saw nothing new, the young become tens of thousands before it
-looks. So they are looked at ten times a second while there is work (`small_steps`).
+Python triggers a collection by the net growth in objects. A reconcile that changes nothing replaces old objects with
+new ones, so tens of thousands of young objects can pile up. `small_steps` collects them ten times a second while the
+process is busy.
 """
 
 import asyncio
@@ -38,16 +37,16 @@ class Freezer:
 
 
 STEP_S, IDLE_STEP_S = 0.1, 1.0
-"""200 turns of 8 objects each are looked at within a millisecond. Who has nothing to do wakes up once a second."""
+"""Intervals when busy and idle. Collecting after 200 reconciles of 8 objects each takes under a millisecond."""
 
 BUSY = 0.1
-"""Of a core since the last step: less makes so few objects that the collector's own count is soon enough."""
+"""The share of a core that counts as busy. Below it, Python's own trigger is enough."""
 
 
 async def small_steps(
     cpu_s: Callable[[], float] = time.process_time, sleep: Callable[[float], Awaitable[object]] = asyncio.sleep
 ) -> Never:
-    """Collect the young while there is work, until cancelled. `cpu_s`: what this process has had of a core."""
+    """Collects the young generations while busy, until cancelled. `cpu_s` returns the process's CPU time."""
     step_s = IDLE_STEP_S
     while True:
         before_s = cpu_s()
@@ -59,5 +58,5 @@ async def small_steps(
 
 
 def keep_pauses_short() -> None:
-    """From now on and for the whole process."""
+    """Installs the Freezer for the whole process."""
     gc.callbacks.append(Freezer(time.monotonic))

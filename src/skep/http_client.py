@@ -1,8 +1,7 @@
-"""Http client."""
+"""Shared HTTP client code: TLS trust, fetching text by URL, and reading responses with a size limit."""
 
 import asyncio
 import ssl
-from collections.abc import AsyncIterator
 from functools import lru_cache
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
@@ -12,13 +11,13 @@ import aiohttp
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.specs.endpoints import shown_url
 
-# --- Whom clients of TLS believe.
+# --- TLS trust
 
 
 def trusting(ca: str = "") -> ssl.SSLContext:
-    """Python's default for clients, with the CAs of a file, or those of this host.
+    """A client context that trusts the CAs in a file, or the system's CAs.
 
-    From Python 3.13 on the default refuses CAs without a key usage, such as those made by Docker's own guide.
+    Strict mode is off: from Python 3.13 it rejects CAs without a key usage, such as those from Docker's guide.
     """
     context = ssl.create_default_context(cafile=ca or None)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
@@ -27,40 +26,40 @@ def trusting(ca: str = "") -> ssl.SSLContext:
 
 @lru_cache(maxsize=1)
 def trusting_this_hosts() -> ssl.SSLContext:
-    """The same with the CAs of this host, read once."""
+    """A cached client context that trusts the system's CAs."""
     return trusting()
 
 
-# --- Text by URL: ports.Fetch over files of this host and HTTP.
+# --- Fetching text by URL
 
 BYTES_MAX = 1024 * 1024
-"""No cloud takes an init script of a quarter of this."""
+"""More than four times the largest init script that a cloud accepts."""
 
 TIMEOUT_S = 10.0
-"""For the whole of a file: whoever waits for it holds up the making of a machine."""
+"""Total time for one fetch, which delays the creation of a machine."""
 
 AT_ONCE = 8
-"""A group of a hundred machines asks for its template a hundred times."""
+"""Limits concurrent fetches: each machine of a group fetches the template."""
 
 
 class UrlFetch:
-    """Each fetch is a fresh one; nothing is kept, so that a template that was mended is used at once."""
+    """Implements ports.Fetch for files and HTTP. Nothing is cached, so that a fixed template applies at once."""
 
     def __init__(self, timeout_s: float = TIMEOUT_S, bytes_max: int = BYTES_MAX) -> None:
         self._timeout_s = timeout_s
         self._bytes_max = bytes_max
-        self._turns = asyncio.Semaphore(AT_ONCE)
+        self._slots = asyncio.Semaphore(AT_ONCE)
 
     async def text(self, url: str) -> str:
         try:
-            async with self._turns:
+            async with self._slots:
                 content = await self._content(url)
-        except ValueError as error:  # a bracket that nothing closes, a NUL in a path
-            raise InvalidError([Fault(f"{shown_url(url)} leads nowhere: {error}")]) from error
+        except ValueError as error:  # an unclosed bracket, or a NUL in a path
+            raise InvalidError([Fault(f"{shown_url(url)} is not a valid URL: {error}")]) from error
         try:
             return content.decode()
         except UnicodeDecodeError as error:
-            raise InvalidError([Fault(f"{shown_url(url)} is no text in UTF-8")]) from error
+            raise InvalidError([Fault(f"{shown_url(url)} is not UTF-8 text")]) from error
 
     async def _content(self, url: str) -> bytes:
         scheme = urlsplit(url).scheme
@@ -68,16 +67,16 @@ class UrlFetch:
             return await asyncio.to_thread(self._file, url)
         if scheme in ("http", "https"):
             return await self._http(url)
-        raise InvalidError([Fault(f"{shown_url(url)}: want file:///PATH, http://… or https://…")])
+        raise InvalidError([Fault(f"{shown_url(url)}: expected file:///PATH, http://… or https://…")])
 
     def _file(self, url: str) -> bytes:
         parts = urlsplit(url)
         path = Path(unquote(parts.path))
         if parts.netloc not in ("", "localhost") or not path.is_absolute():
-            raise InvalidError([Fault(f"{url}: want file:///PATH with the whole path")])
+            raise InvalidError([Fault(f"{url}: expected file:///PATH with an absolute path")])
         try:
             if path.exists() and not path.is_file():
-                raise InvalidError([Fault(f"{url} is no file")])
+                raise InvalidError([Fault(f"{url} is not a regular file")])
             with path.open("rb") as file:
                 return self._bounded(url, file.read(self._bytes_max + 1))
         except OSError as error:
@@ -93,7 +92,7 @@ class UrlFetch:
                 session.get(url) as response,
             ):
                 _check_status(shown, response.status)
-                return self._bounded(shown, await _start(response.content.iter_any(), self._bytes_max + 1))
+                return self._bounded(shown, await read_start(response, self._bytes_max + 1))
         except TimeoutError as error:
             raise UnavailableError(f"could not fetch {shown}: no answer within {self._timeout_s:g} s") from error
         except (aiohttp.InvalidURL, aiohttp.TooManyRedirects) as error:
@@ -107,19 +106,9 @@ class UrlFetch:
         return content
 
 
-async def _start(chunks: AsyncIterator[bytes], size: int) -> bytes:
-    """No more than `size` bytes of it, and one chunk: what goes on without end is not waited for."""
-    content = bytearray()
-    async for chunk in chunks:
-        content += chunk
-        if len(content) >= size:
-            break
-    return bytes(content)
-
-
 def _check_status(shown: str, status: int) -> None:
     if status in (404, 410):
-        raise NotFoundError(f"could not fetch {shown}: it is not there (HTTP {status})")
+        raise NotFoundError(f"could not fetch {shown}: not found (HTTP {status})")
     if status >= 500 or status in (408, 425, 429):
         raise UnavailableError(f"could not fetch {shown}: HTTP {status}")
     if status >= 300:
@@ -132,17 +121,17 @@ def _why(error: Exception) -> str:
     )
 
 
-# --- Answers over HTTP, read no further than the longest honest one goes: whoever answers may never end.
+# --- Size limits, because a server may send without end
 
 KIB, MIB = 1024, 1024 * 1024
 
 
 class TooLongError(ValueError):
-    """An answer is longer than any that is expected there."""
+    """A response exceeds its size limit."""
 
 
 async def read_within(response: aiohttp.ClientResponse, bytes_max: int) -> bytearray:
-    """The whole body. TooLongError where there is more of it; the connection is closed then."""
+    """Reads the whole body. If it exceeds `bytes_max`, closes the connection and raises TooLongError."""
     body = bytearray()
     async for piece in response.content.iter_any():
         body += piece
@@ -153,7 +142,7 @@ async def read_within(response: aiohttp.ClientResponse, bytes_max: int) -> bytea
 
 
 async def read_start(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
-    """The body, or its first `bytes_max` bytes: the connection is closed where there is more of it."""
+    """Reads at most `bytes_max` bytes of the body, and closes the connection if there are more."""
     body = bytearray()
     async for piece in response.content.iter_any():
         body += piece
@@ -168,10 +157,10 @@ def _size(count: int) -> str:
 
 
 class BoundedResponse(aiohttp.ClientResponse):
-    """For libraries that read answers whole: those that they ask for are short."""
+    """A size-limited response for libraries that read whole bodies."""
 
     async def read(self) -> bytes:
-        """As aiohttp's own, up to a mebibyte."""
+        """Reads the body, up to 1 MiB."""
         if self._body is None:
             self._body = bytes(await read_within(self, MIB))
         return await super().read()

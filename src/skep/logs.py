@@ -1,4 +1,4 @@
-"""How log lines look: a constant message and fields, for people on a console or as JSON."""
+"""Configures logging: a constant message plus fields, as console text or JSON."""
 
 import logging
 import sys
@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import structlog
 
 VALUE_MAX = 16_000
-"""Characters of a value in a line: whatever went wrong, no line fills a disk."""
+"""Maximum characters of a logged value, so that no line can fill a disk."""
 
 
 def bounded(logger: object, method: str, event: structlog.typing.EventDict) -> structlog.typing.EventDict:

@@ -1,4 +1,8 @@
-"""`swarm-cluster-state-manager`."""
+"""`swarm-cluster-state-manager`: runs the skep daemon with the original program's flags and log lines.
+
+The flags name one Swarm manager or engine, and one certificate for both that endpoint and clients. All other settings
+come from the environment and STATE/skep.toml, as for `skep serve`.
+"""
 
 import os
 from collections.abc import Callable, Mapping, MutableMapping
@@ -18,7 +22,7 @@ from skep.settings import ClusterTls, Settings, load
 from skep.settings.load import address_fault
 from skep.specs.endpoints import endpoint_fault, listen_address, without_password
 
-# --- The log in the words of the reference document: who followed `creating 5 nginx containers` still can.
+# --- Log lines
 
 STARTING = "Starting Swarm cluster state manager..."
 
@@ -26,7 +30,7 @@ _CHANGES = ("created", "configured")
 
 
 def reference_words(logger: object, method: str, line: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """A processor of structlog: the message of a line that the document knows is its own; all other lines stay."""
+    """A structlog processor that uses the original program's wording for the lines it had."""
     kind, _, name = str(line.get("key", "")).partition("/")
     if kind == Kind.WORKLOAD and (words := _words(line, name)):
         line["event"] = words
@@ -35,7 +39,7 @@ def reference_words(logger: object, method: str, line: MutableMapping[str, Any])
 
 
 def _words(line: MutableMapping[str, Any], name: str) -> str:
-    """Empty where the document has none."""
+    """The original wording; empty if there is none."""
     match line["event"]:
         case "spec accepted":
             return f"updating {name} cluster state" if line.get("change") in _CHANGES else ""
@@ -46,23 +50,19 @@ def _words(line: MutableMapping[str, Any], name: str) -> str:
     return ""
 
 
-# --- `swarm-cluster-state-manager`: the executable of the reference document, in front of the daemon that `skep serve`
-# is.
-#
-# Its flags name one Swarm manager, or a single engine, and the certificates that are shown to it and to clients alike.
-# What they don't say comes from where `skep serve` takes it: variables and STATE/skep.toml (docs/settings.md).
+# --- Command line
 
 log = structlog.get_logger()
 
 CLUSTER = "swarm"
-"""The name of the cluster that --swarm-manager is."""
+"""The cluster name for --swarm-manager."""
 
 _FILES = ("--tlscacert", "--tlscert", "--tlskey")
 
 
 @dataclass(frozen=True, slots=True)
 class Flags:
-    """The document's flags."""
+    """The original program's flags."""
 
     addr: str
     swarm_manager: str
@@ -88,11 +88,11 @@ def _faults(flags: Flags) -> list[Fault]:
         name for name, path in zip(_FILES, (flags.tls.ca, flags.tls.cert, flags.tls.key), strict=True) if not path
     ]
     faults = [
-        Fault("is missing: clients are let in by their certificates alone; skep certs makes them", flag)
+        Fault("is missing: clients must authenticate with TLS. Create the certificates with `skep certs`", flag)
         for flag in missing
     ]
     if "," in flags.swarm_manager:
-        faults.append(Fault("names one endpoint; several stand in SKEP_CLUSTER of skep serve", "--swarm-manager"))
+        faults.append(Fault("takes one endpoint; for several, use `skep serve` with SKEP_CLUSTER", "--swarm-manager"))
     elif message := endpoint_fault(flags.swarm_manager):
         faults.append(Fault(f'"{without_password(flags.swarm_manager)}": {message}', "--swarm-manager"))
     if message := address_fault(flags.addr, listen_address):
@@ -101,15 +101,15 @@ def _faults(flags: Flags) -> list[Fault]:
 
 
 def _option(name: str, **rest: Any) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """With one dash or two, as Go's flags are."""
+    """An option that takes one dash or two, as in Go."""
     return click.option(f"--{name}", f"-{name}", **rest)
 
 
 class _GoCommand(click.Command):
-    """A word behind one dash is one flag, as Go reads it."""
+    """Treats a word after a single dash as one flag, as Go does."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Click takes an unknown word for letters with a dash, and names the first of them."""
+        """Reports an unknown flag in full. Click would report only its first letter."""
         given = list(args)
         try:
             return super().parse_args(ctx, args)
@@ -124,7 +124,7 @@ class _GoCommand(click.Command):
 @click.command(
     cls=_GoCommand,
     name="swarm-cluster-state-manager",
-    help="Keeps containers on a Docker Swarm, or on an engine, as they were submitted. Flags take one dash or two.",
+    help="Keep the submitted containers running on a Docker Swarm or engine. Flags take one dash or two.",
     context_settings={"max_content_width": 100, "help_option_names": ["-h", "-help", "--help"]},
 )
 @_option("addr", default="127.0.0.1:2476", show_default=True, metavar="HOST:PORT", help="HTTPS listen address.")
@@ -135,9 +135,9 @@ class _GoCommand(click.Command):
     metavar="URL",
     help="Docker Swarm manager or engine: tcp:// with TLS, unix:// and http:// without.",
 )
-@_option("tlscacert", default="", metavar="PATH", help="Who signed the manager's and the clients' certificates.")
-@_option("tlscert", default="", metavar="PATH", help="The certificate shown to the manager and to clients.")
-@_option("tlskey", default="", metavar="PATH", help="Its key.")
+@_option("tlscacert", default="", metavar="PATH", help="CA that signed the manager's and the clients' certificates.")
+@_option("tlscert", default="", metavar="PATH", help="Certificate presented to the manager and to clients.")
+@_option("tlskey", default="", metavar="PATH", help="Private key for --tlscert.")
 @_option(
     "insecure-skip-verify",
     type=bool,

@@ -1,4 +1,11 @@
-"""The folder of certificates."""
+"""Stores a CA and its certificates in a directory, with atomic writes.
+
+The CA is DIR/ca.pem and DIR/ca-key.pem. Each certificate has DIR/NAME/{ca,cert,key}.pem, the layout of
+DOCKER_CERT_PATH. Keys have mode 0600 and directories 0700.
+
+InvalidError names an unusable file, with its mode and owner if permission was denied. UnavailableError means that
+another process holds the directory's lock.
+"""
 
 import contextlib
 import os
@@ -37,22 +44,18 @@ from skep.certificates.ca import (
 from skep.files import alone_in, owner
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError
 
-# --- Certificates and keys in files: read with the file's name in every fault, written so that nothing is ever half
-# there.
-#
-# InvalidError: a file can't be read or written, or holds something else. It names the file, and where it is about
-# rights its mode and uid. UnavailableError: another process keeps the folder locked.
+# --- Reading and writing files
 
 FOLDER_MODE = 0o700
 
 _DRAFT_FOLDER = re.compile(r"\..+\.[a-z0-9_]{8}\.new")
-"""As tempfile.mkdtemp names it."""
+"""Matches the temporary directories of `write_new_folder`."""
 
 Read = TypeVar("Read")
 
 
 def read_bytes(path: Path) -> bytes:
-    """All of a file."""
+    """The contents of a file."""
     try:
         return path.read_bytes()
     except OSError as error:
@@ -65,7 +68,7 @@ def certs_in(path: Path) -> list[x509.Certificate]:
 
 
 def key_in(path: Path) -> SigningKey:
-    """The key of a file, which has no passphrase."""
+    """Reads a key without a passphrase."""
     return _of(path, read_key)
 
 
@@ -78,12 +81,12 @@ def _of(path: Path, read: Callable[[bytes], Read]) -> Read:
 
 
 def file_fault(path: Path, message: str) -> InvalidError:
-    """What is wrong with a file."""
+    """An error that names the file."""
     return InvalidError([Fault(message, file=str(path))])
 
 
 def make_folder(path: Path) -> None:
-    """A folder for its user alone, with those above it; one that is there stays as it is."""
+    """Creates a private directory and its parents. Existing ones keep their mode."""
     with _writing(path):
         _make_folder(path)
 
@@ -96,7 +99,7 @@ def _make_folder(path: Path) -> None:
 
 
 def write_new_folder(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> bool:
-    """Make a folder with these files (content and mode) in one step; False, and nothing is changed, if it is there."""
+    """Atomically creates a directory with these files (content and mode). Returns False if it exists."""
     with _writing(folder), alone_in(folder.parent):
         _remove_draft_folders(folder.parent)
         draft = Path(tempfile.mkdtemp(prefix=f".{folder.name}.", suffix=".new", dir=folder.parent))  # 0700
@@ -115,15 +118,15 @@ def write_new_folder(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> bo
 
 
 def remove_draft_folders(folder: Path) -> None:
-    """Remove what killed processes left of new folders in this one, with keys in it."""
+    """Removes temporary directories left by killed processes, because they contain keys."""
     with _writing(folder), alone_in(folder):
         _remove_draft_folders(folder)
 
 
 def replace_files(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
-    """Put these files (content and mode) in place of those of that name, in their order.
+    """Replaces these files (content and mode) in order, after all of them are on disk.
 
-    All are on the disk before the first is replaced. The folder stays the same one: it may be mounted elsewhere.
+    The directory itself is kept, because it may be mounted elsewhere.
     """
     with _writing(folder), alone_in(folder), contextlib.ExitStack() as leftovers:
         _remove_draft_files(folder, files)
@@ -139,16 +142,16 @@ def replace_files(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
 
 
 def _remove_draft_folders(folder: Path) -> None:
-    """The lock tells that no other process is at work on them. Those with anything else in them are not ours."""
+    """The caller holds the lock. Skips directories that contain anything but PEM files."""
     for path in folder.iterdir():
-        with contextlib.suppress(OSError):  # another user's, maybe: it is in nobody's way
+        with contextlib.suppress(OSError):  # it may belong to another user, and is harmless
             is_draft = _DRAFT_FOLDER.fullmatch(path.name) and path.is_dir() and not path.is_symlink()
             if is_draft and all(one.suffix == ".pem" for one in path.iterdir()):
                 shutil.rmtree(path)
 
 
 def _remove_draft_files(folder: Path, names: Iterable[str]) -> None:
-    """Of killed processes; they would be copied to a host with the folder."""
+    """Removes temporary files left by killed processes, so that they are not copied with the directory."""
     drafts = re.compile(rf"\.(?:{'|'.join(map(re.escape, names))})\.[0-9]+\.new")
     for path in folder.iterdir():
         if drafts.fullmatch(path.name):
@@ -180,15 +183,11 @@ def _writing(path: Path) -> Iterator[None]:
     except OSError as error:
         named = Path(os.fsdecode(error.filename)) if error.filename else path
         message = f"can't be written: {error.strerror}"
-        # Whose the folder is, where it is about rights.
+        # For a permission error, add the owner and mode.
         raise file_fault(path, message + owner(str(named if named.exists() else named.parent), error)) from error
 
 
-# --- A folder of certificates: a CA, and for each certificate a folder as DOCKER_CERT_PATH has it.
-#
-#     DIR/ca.pem, DIR/ca-key.pem     DIR/NAME/ca.pem, cert.pem, key.pem
-#
-# Keys are 0600 and folders 0700. InvalidError names each file that can't be used.
+# --- The certificate directory
 
 CA: Final = "ca.pem"
 CA_KEY: Final = "ca-key.pem"
@@ -197,20 +196,20 @@ KEY: Final = "key.pem"
 MODES: Final = {CA: 0o644, CA_KEY: 0o600, CERT: 0o644, KEY: 0o600}
 
 SOON_S: Final = 30 * DAY_S
-"""What ends sooner is told, unless more than a third of its time is left: some are made for a few days."""
+"""Warn this long before expiry, but only in the last third of the validity period: some last only days."""
 
 _TAKEN: Final = {*MODES, "ca"}
-"""Names that other things have in such a folder, or in a list of it."""
+"""Names reserved for files and for the CA's row in a listing."""
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_.@a-zA-Z0-9]*[a-zA-Z0-9])?")
 
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """A certificate as it lies there: which, for whom, until when.
+    """One certificate in a listing.
 
-    `path` is the CA's file, or the folder of another certificate. `use` is `ca`, `server`, `client` or `server,client`.
-    `state` is `valid`, `expired`, `early` (not valid yet) or `broken`; `fault` says why it is broken, or that it ends
-    soon. Of one that can't be read, all else is empty and the times are 0.
+    `path` is the CA's file or the certificate's directory. `use` is `ca`, `server`, `client` or `server,client`.
+    `state` is `valid`, `expired`, `early` (not valid yet) or `broken`. `fault` explains the state or warns of expiry.
+    If the certificate is unreadable, the other fields are empty or 0.
     """
 
     name: str
@@ -227,25 +226,24 @@ class Listed:
 
 @dataclass(frozen=True, slots=True)
 class _Authority:
-    """The CA with its key, and all of its file: beside the CA, others may be trusted."""
+    """The CA with its key, and the whole of ca.pem, which may contain other trusted CAs."""
 
     pair: Pair
     trusted: bytes
 
 
 class CertificateFolder:
-    """The certificates of one folder, which is made with its CA. The clock is an input."""
+    """A certificate directory. `make_ca` creates it. Callers pass the current time."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def make_ca(self, now_s: float, days: int, *, force: bool = False) -> Listed:
-        """A new CA. RefusedError: there is one, and no `force` to put this in its place."""
+        """Creates the CA. Raises RefusedError if one exists and `force` is not set."""
         there = [str(self.path / name) for name in (CA, CA_KEY) if os.path.lexists(self.path / name)]
         if there and not force:
             raise RefusedError(
-                f"there already: {', '.join(there)}; --force makes a new CA in its place, and then all certificates "
-                "have to be renewed"
+                f"a CA already exists: {', '.join(there)}. Use --force to replace it, then run `skep certs renew`"
             )
         pair = make_ca(now_s, days)
         make_folder(self.path)
@@ -253,14 +251,14 @@ class CertificateFolder:
         return self._listed_ca(now_s)
 
     def make(self, name: str, wanted: Wanted, now_s: float, days: int, *, force: bool = False) -> Listed:
-        """A new certificate in the folder of its name. RefusedError: it is there, and no `force` to replace it."""
+        """Creates a certificate in DIR/NAME. Raises RefusedError if it exists and `force` is not set."""
         _check_name(name)
         folder = self.path / name
-        taken = RefusedError(f"{folder} is there already: `skep certs renew {name}` renews it, --force replaces it")
+        taken = RefusedError(f"{folder} already exists: `skep certs renew {name}` renews it, --force replaces it")
         if os.path.lexists(folder) and not force:
             raise taken
         if os.path.lexists(folder) and not folder.is_dir():
-            raise file_fault(folder, "is there already, and no folder")
+            raise file_fault(folder, "already exists and is not a directory")
         authority = self._authority()
         files = _of_pair(sign(authority.pair, wanted, now_s, days), authority)
         if force and folder.is_dir():
@@ -270,15 +268,14 @@ class CertificateFolder:
         return self._listed(name, now_s, self._trusted())
 
     def renew(self, names: Sequence[str], now_s: float, days: int = 0) -> list[Listed]:
-        """New keys and certificates with the same names and roles; of all, where none is named.
+        """Issues new keys and certificates with the same names and roles. Empty `names` means all.
 
-        `days` 0: for as many as each was made for. Nothing is changed where one of them can't be renewed.
+        `days` 0 keeps each validity period. If any certificate cannot be renewed, nothing changes.
         """
         authority = self._authority()
         if "ca" in names:
             raise RefusedError(
-                "a CA is not renewed: `skep certs ca --force` makes a new one in its place, and then `skep certs "
-                "renew` renews all that the old one signed"
+                "a CA cannot be renewed: replace it with `skep certs ca --force`, then run `skep certs renew`"
             )
         faults: list[Fault] = []
         pairs = {}
@@ -298,7 +295,7 @@ class CertificateFolder:
         return [self._listed(name, now_s, self._trusted()) for name in pairs]
 
     def names(self) -> list[str]:
-        """The names of the certificates in order; empty where there is no such folder."""
+        """The sorted certificate names; empty if the directory is missing."""
         try:
             with os.scandir(self.path) as entries:
                 folders = [one.name for one in entries if one.name[:1] != "." and one.is_dir()]
@@ -309,7 +306,7 @@ class CertificateFolder:
         return sorted(name for name in folders if os.path.lexists(self.path / name / CERT))
 
     def listed(self, now_s: float) -> list[Listed]:
-        """The CA, then each certificate by its name, with what is wrong with it."""
+        """Lists the CA, then the certificates by name."""
         has_ca = any(os.path.lexists(self.path / name) for name in (CA, CA_KEY))
         trusted = self._trusted()
         found = [self._listed_ca(now_s)] if has_ca else []
@@ -318,7 +315,7 @@ class CertificateFolder:
     def _authority(self) -> _Authority:
         path = self.path / CA
         if not os.path.lexists(path) and not os.path.lexists(self.path / CA_KEY):
-            raise NotFoundError(f"there is no CA in {self.path}: make one with `skep certs ca`, or name its --dir")
+            raise NotFoundError(f"there is no CA in {self.path}: create one with `skep certs ca`, or set --dir")
         cert, key = self._ca(), key_in(self.path / CA_KEY)
         if fault := ca_fault(cert):
             raise file_fault(path, fault)
@@ -333,20 +330,23 @@ class CertificateFolder:
         return own[0]
 
     def _trusted(self) -> list[x509.Certificate]:
-        """All that ca.pem holds; nobody where it can't be read, which is told of the CA itself."""
+        """The certificates in ca.pem; empty if it is unreadable. The CA's row reports that error."""
         try:
             return certs_in(self.path / CA)
         except InvalidError:
             return []
 
     def _old(self, name: str) -> tuple[x509.Certificate, Wanted]:
-        """The certificate that is to be renewed, and what it is for."""
+        """An existing certificate, and the request that renews it."""
         _check_name(name)
         path = self.path / name / CERT
         if not os.path.lexists(path):
-            raise NotFoundError(f"there is no such certificate; there are: {', '.join(self.names()) or 'none'}")
+            raise NotFoundError(f"no such certificate; available: {', '.join(self.names()) or 'none'}")
         cert = certs_in(path)[0]
-        return cert, _told_of(path, lambda: as_wanted(cert))
+        try:
+            return cert, as_wanted(cert)
+        except InvalidError as error:
+            raise InvalidError([replace(fault, file=str(path)) for fault in error.faults]) from error
 
     def _listed_ca(self, now_s: float) -> Listed:
         path = self.path / CA
@@ -371,20 +371,20 @@ class CertificateFolder:
             whole = belongs(cert, key_in(folder / KEY))
         except SkepError as error:
             return replace(listed, state="broken", fault=str(error))
-        fault = "" if whole else f"{folder / KEY} is not its key: renew it"
+        fault = "" if whole else f"{folder / KEY} does not match the certificate: renew it"
         if not any(is_signed_by(cert, ca) for ca in trusted):
             fault = fault or f"not signed by {self.path / CA}: renew it"
         return _dated(listed, cert, now_s, fault)
 
 
 def _check_name(name: str) -> None:
-    """InvalidError: it can't be a folder's name and a certificate's common name."""
+    """Raises InvalidError unless the name is valid as a directory name and a common name."""
     if name in _TAKEN or len(name) > NAME_MAX or not _NAME.fullmatch(name):
         raise InvalidError([name_fault(name)])
 
 
 def _of_pair(pair: Pair, authority: _Authority) -> Mapping[str, tuple[bytes, int]]:
-    """The certificate comes last: what is to be renewed is read from it, should the renewal be cut short."""
+    """The certificate is written last, because an interrupted renewal is retried from it."""
     return _files({CA: authority.trusted, KEY: pair.key_pem, CERT: pair.cert_pem})
 
 
@@ -392,36 +392,27 @@ def _files(contents: Mapping[str, bytes]) -> Mapping[str, tuple[bytes, int]]:
     return {name: (data, MODES[name]) for name, data in contents.items()}
 
 
-def _told_of(path: Path, act: Callable[[], Wanted]) -> Wanted:
-    """What `act` gives, with the file's name in its faults."""
-    try:
-        return act()
-    except InvalidError as error:
-        raise InvalidError([replace(fault, file=str(path)) for fault in error.faults]) from error
-
-
 def _dated(listed: Listed, cert: x509.Certificate, now_s: float, fault: str) -> Listed:
     begins_s, ends_s = cert.not_valid_before_utc.timestamp(), cert.not_valid_after_utc.timestamp()
     state = "broken" if fault else "expired" if ends_s <= now_s else "early" if begins_s > now_s else "valid"
-    soon = "ends soon" if ends_s - now_s < min(SOON_S, (ends_s - begins_s) / 3) else ""
-    told = fault or {"expired": f"since {day(ends_s)}", "early": f"valid from {day(begins_s)} on"}.get(state, soon)
+    soon = "expires soon" if ends_s - now_s < min(SOON_S, (ends_s - begins_s) / 3) else ""
+    told = fault or {"expired": f"since {day(ends_s)}", "early": f"valid from {day(begins_s)}"}.get(state, soon)
     serial = f"{cert.serial_number:x}"
     return replace(listed, serial=serial, begins_s=begins_s, ends_s=ends_s, state=state, fault=told)
 
 
-# --- Whether the certificates that engines are shown are for clients: no engine takes another, and it does not say why.
-
-
 def check_for_clients(cluster: str, path: str) -> None:
-    """RefusedError for a certificate that is for servers alone. What else may be wrong with the file is told of the
-    engine, and may be mended while skep runs."""
+    """Raises RefusedError for a server-only certificate, which engines reject without giving a reason.
+
+    Other problems with the file appear in the engine's status, and can be fixed while skep runs.
+    """
     try:
         shown = read_certs(Path(path).read_bytes())[0]
     except (OSError, ValueError):
         return
     if not is_for(shown, Use.CLIENT):
         raise RefusedError(
-            f"cluster {cluster}: the certificate {path} is for servers alone (its extended key usage lacks "
-            "clientAuth), and engines take none but those for clients: `skep certs client NAME` makes one, and "
-            "`skep certs server NAME --also-client`, with --force over an older one, makes one for both"
+            f"cluster {cluster}: the certificate {path} is for servers only (its extended key usage lacks "
+            "clientAuth), but engines require a client certificate. Create one with `skep certs client NAME`, or "
+            "one for both uses with `skep certs server NAME --also-client` (add --force to replace an existing one)"
         )

@@ -1,4 +1,4 @@
-"""aiodocker, also for a user without a home folder: it asks for that as soon as it is imported."""
+"""Imports aiodocker, whose import fails for a user without a home directory."""
 
 import os
 from collections.abc import Iterator
@@ -8,17 +8,17 @@ __all__ = ["aiodocker"]
 
 
 @contextmanager
-def _at_home() -> Iterator[None]:
-    """Who has none is at home in `/` meanwhile, as container engines have it."""
-    is_homeless = os.path.expanduser("~") == "~"  # noqa: PTH111 - Path has no answer but an error
-    if is_homeless:
+def _fallback_home() -> Iterator[None]:
+    """Temporarily sets HOME to `/` if the user has no home directory, as container engines do."""
+    lacks_home = os.path.expanduser("~") == "~"  # noqa: PTH111 - Path.expanduser would raise
+    if lacks_home:
         os.environ["HOME"] = "/"
     try:
         yield
     finally:
-        if is_homeless:
+        if lacks_home:
             del os.environ["HOME"]
 
 
-with _at_home():
+with _fallback_home():
     import aiodocker

@@ -1,4 +1,4 @@
-"""HTTP connection, API version, limits."""
+"""The HTTP connection to one Docker Engine: API version, timeouts, limits and JSON streams."""
 
 import asyncio
 import json
@@ -15,23 +15,23 @@ import aiohttp
 import msgspec
 from msgspec import Struct
 
-from skep.docker.errors import Meaning, UnreachableError, answer_kind, engine_error, redact
+from skep.docker.errors import Classifier, UnreachableError, answer_kind, engine_error, redact
 from skep.docker.registry_auth import Credentials, credentials
 from skep.docker.routes import TLS_PORT, Access, Route, check_endpoint, open_route
 from skep.http_client import KIB, MIB, TooLongError, read_start, read_within
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError, shortened
 from skep.model.json import JsonObject
 
-# --- Which version of the Engine API is spoken with an engine.
+# --- API version
 
 API_MIN = (1, 41)
 """Docker Engine 20.10, the oldest that is tested."""
 API_TESTED = (1, 45)
-"""Docker Engine 26.1, the newest that is tested; newer ones are asked to speak this."""
+"""Docker Engine 26.1, the newest that is tested. Newer engines are called with this version."""
 
 
 class VersionAnswer(Struct, rename="pascal"):
-    """GET /version. `min_api_version` is the oldest that the engine still speaks (1.40 or 1.44 in newer ones)."""
+    """GET /version. `min_api_version` is the oldest supported version (1.40 or 1.44 in newer engines)."""
 
     api_version: str = ""
     version: str = ""
@@ -39,30 +39,30 @@ class VersionAnswer(Struct, rename="pascal"):
 
     @property
     def classic(self) -> bool:
-        """Whether a classic Swarm manager says so (`swarm/1.2.9`)."""
+        """Whether this is a classic Swarm manager (`swarm/1.2.9`)."""
         return self.version.startswith("swarm/")
 
 
 def api_version(text: str) -> tuple[int, int]:
-    """`1.41` as numbers; ValueError where it is none."""
+    """Parses a version such as `1.41`. Raises ValueError."""
     major, _, minor = text.partition(".")
     return int(major), int(minor)
 
 
 def chosen_version(answer: VersionAnswer, endpoint: str) -> str:
-    """The API version to speak: the lower of the engine's and the newest tested; RejectedError where there is none.
+    """The lower of the engine's API version and the newest tested one. Raises RejectedError if none is shared.
 
-    A classic Swarm manager tells of an old one, whatever its engines speak: its own is taken.
+    A classic Swarm manager always reports an old version, so the minimum does not apply to it.
     """
     theirs = api_version(answer.api_version)
     if theirs < API_MIN and not answer.classic:
         raise RejectedError(
-            f"the engine at {endpoint} speaks API {answer.api_version}, and skep needs at least "
+            f"the engine at {endpoint} supports API {answer.api_version}, and skep needs at least "
             f"{_text(API_MIN)}: upgrade it to Docker Engine 20.10 or newer"
         )
     if answer.min_api_version and api_version(answer.min_api_version) > API_TESTED:
         raise RejectedError(
-            f"the engine at {endpoint} refuses API versions below {answer.min_api_version}, and this skep speaks "
+            f"the engine at {endpoint} refuses API versions below {answer.min_api_version}, and this skep supports "
             f"{_text(API_TESTED)} at most: upgrade skep"
         )
     return _text(min(theirs, API_TESTED))
@@ -72,40 +72,42 @@ def _text(version: tuple[int, int]) -> str:
     return "{}.{}".format(*version)
 
 
-# --- Waits for an engine that end when it neither sends nor takes anything for a while, however long the whole lasts.
+# --- Idle timeout
 
 
-class SilenceError(TimeoutError):
-    """Nothing came and nothing was taken for the time that is allowed."""
+class IdleTimeoutError(TimeoutError):
+    """No data was sent or received within the idle timeout."""
 
 
-class Patience:
-    """For one exchange with an engine. Bytes in either direction begin the time anew; it stands still while the bytes
-    to be sent are awaited from somebody else, or somebody else is busy with those that came."""
+class IdleTimer:
+    """The idle timeout of one request. Data in either direction resets it.
+
+    The timer is paused while the caller produces the next chunk or processes a received one.
+    """
 
     def __init__(self, silence_s: float | None) -> None:
-        """None waits for ever."""
+        """None disables the timeout."""
         self._silence_s = silence_s
         self._waiting: asyncio.Timeout | None = None
         self._starved = False
-        """We have nothing to send yet."""
+        """The caller has not produced the next chunk yet."""
 
     @asynccontextmanager
     async def waiting(self) -> AsyncIterator[None]:
-        """Wait for the engine inside; SilenceError when it is silent for too long."""
+        """Runs the timer during the block. Raises IdleTimeoutError."""
         try:
             async with asyncio.timeout(None) as self._waiting:
-                self._begin_anew()
+                self._reset()
                 yield
         except TimeoutError as error:
             if self._waiting is None or not self._waiting.expired():
                 raise
-            raise SilenceError(f"nothing was heard of it for {self._silence_s:g} s") from error
+            raise IdleTimeoutError(f"the connection was idle for {self._silence_s:g} s") from error
         finally:
             self._waiting = None
 
     async def received(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """What the engine sends."""
+        """Wraps the response body."""
         while True:
             async with self.waiting():
                 chunk = await anext(chunks, None)
@@ -114,65 +116,66 @@ class Patience:
             yield chunk
 
     async def sent(self, chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """What the engine is sent: the next is asked for when it has taken the one before."""
+        """Wraps the request body. The next chunk is read once the engine has accepted the previous one."""
         while True:
             self._starved = True
-            self._begin_anew()
+            self._reset()
             try:
                 chunk = await anext(chunks, None)
             finally:
                 self._starved = False
-                self._begin_anew()
+                self._reset()
             if chunk is None:
                 return
             yield chunk
 
-    def _begin_anew(self) -> None:
+    def _reset(self) -> None:
         if self._waiting is None or self._waiting.expired():
             return
         is_endless = self._silence_s is None or self._starved
         self._waiting.reschedule(None if is_endless else asyncio.get_running_loop().time() + (self._silence_s or 0))
 
 
-# --- Requests to one Docker Engine: connection pool, API version, deadlines and limits.
+# --- Requests
 
 READ_TIMEOUT_S = 30.0
 """An engine that lost its Swarm's quorum takes up to 20 s to say so."""
 ACT_TIMEOUT_S = 60.0
 """Creating or starting a container on an engine that is saturated (5.5 a second on 2 cores)."""
 SILENCE_S = 600.0
-"""Between two signs of life on a stream: an engine writes an image to its disk before it begins to send it."""
+"""Idle timeout of a stream. It is long because an engine writes an image to disk before sending it."""
 
 LIST_BYTES_MAX = 128 * MIB
-"""Of a list: 10,000 containers or tasks with 12 KiB each."""
+"""Enough for 10,000 containers or tasks of 12 KiB each."""
 OBJECT_BYTES_MAX = 32 * MIB
-"""Of one object: a network tells who is on it, and a Swarm has one with thousands."""
+"""Enough for a Swarm network that lists thousands of containers."""
 ACT_BYTES_MAX = MIB
-"""Of an act: an ID and warnings."""
+"""The response to a write holds only an ID and warnings."""
 ERROR_BYTES_MAX = 64 * KIB
-"""How much of a refusal is read."""
+"""Longer error responses are truncated."""
 
 T = TypeVar("T")
 Query = Sequence[tuple[str, str]]
 NO_QUERY: Query = ()
 NO_ACCESS = Access()
+_REDIRECTS = frozenset({301, 302, 303, 307, 308})
 
 
 class Lane(StrEnum):
-    """Calls wait in lanes of their own, so that slow ones never keep others from being asked."""
+    """Each lane has its own concurrency limit, so that slow calls do not block the other kinds."""
 
     READ = "read"
     ACT = "act"
     WAIT = "wait"
-    """Waits for a container and not for the engine: a stop with its grace."""
+    """Calls that wait for a container, such as a stop with a grace period."""
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """One request. `what` is an infinitive for errors ("start container x"); `data` is JSON text, or a tar.
+    """One request. `what` names the action in errors ("start container x"). `data` is JSON or a tar stream.
 
-    `registry_auth` is the value of X-Registry-Auth, a secret. `meaning` says what a refusal is. An answer of more than
-    `bytes_max` is none.
+    `registry_auth` is the secret value of X-Registry-Auth. `meaning` classifies error responses. A response longer than
+    `bytes_max` is an error.
     """
 
     what: str
@@ -181,7 +184,7 @@ class Request:
     query: Query = NO_QUERY
     data: bytes | AsyncIterator[bytes] | None = None
     registry_auth: str = field(default="", repr=False)
-    meaning: Meaning = answer_kind
+    meaning: Classifier = answer_kind
     bytes_max: int = ACT_BYTES_MAX
 
     @property
@@ -196,7 +199,7 @@ class Request:
 
 
 class _RefusedError(Exception):
-    """An answer with a status that is no success, and the engine's own words."""
+    """An error response, with the engine's message."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
@@ -207,18 +210,18 @@ class _Refusal(msgspec.Struct):
     message: str
 
 
-class Wire:
-    """One engine's connection. Everything it raises is a SkepError worded with what was tried and on what.
+class Connection:
+    """The connection to one engine. Requests raise a SkepError that names the action and the endpoint.
 
-    `classic`: a classic Swarm manager answered.
+    `classic` is true once the endpoint has identified itself as a classic Swarm manager.
     """
 
     def __init__(
         self, endpoint: str, parallel: int = 0, read_timeout_s: float = READ_TIMEOUT_S, access: Access = NO_ACCESS
     ) -> None:
-        """`parallel` calls at once in each lane; 0 is two for each core, where an engine's throughput ends.
+        """`parallel` limits concurrent reads and writes; 0 means two per core, which saturates an engine.
 
-        InvalidError for an endpoint that is not spoken.
+        Raises InvalidError for an unsupported endpoint.
         """
         check_endpoint(endpoint)
         self._read_timeout_s = read_timeout_s
@@ -241,9 +244,9 @@ class Wire:
         self._session = self._route = None
 
     async def version(self) -> str:
-        """The API version that is spoken, negotiated at the first call and after the engine was gone.
+        """The API version, negotiated on the first call and after each connection failure.
 
-        Whoever waits while another asks shares its failure, so that a silent engine is waited for once.
+        Concurrent callers share one failure, so that an unreachable engine costs only one timeout.
         """
         before = self._failure
         async with self._negotiating:
@@ -270,24 +273,24 @@ class Wire:
             if "HTTP request to an HTTPS server" not in error.message:
                 raise
             raise UnreachableError(
-                "it speaks TLS there: write https:// or give its TLS files (ca.pem, cert.pem, key.pem), "
-                f"or name its plain port if it has one; {TLS_PORT} is the one for TLS"
+                "this port uses TLS: use https://, provide the TLS files (ca.pem, cert.pem, key.pem), "
+                f"or use the engine's plain HTTP port ({TLS_PORT} is the TLS port)"
             ) from error
         except (msgspec.MsgspecError, RecursionError):
             answer = VersionAnswer()
         if not answer.api_version:
-            raise UnavailableError(f"could not {what} on {self.endpoint}: what answers there is no Docker Engine")
+            raise UnavailableError(f"could not {what} on {self.endpoint}: the server is not a Docker Engine")
         self.classic = answer.classic
         return chosen_version(answer, self.endpoint)
 
     async def is_classic(self) -> bool:
-        """Whether a classic Swarm manager answers (semantics.md 5.4); it is asked where nobody was yet."""
+        """Whether the endpoint is a classic Swarm manager. Connects if that is not known yet (semantics.md 5.4)."""
         async with self._translated(Request("ask for the API version", "GET", "version")):
             await self.version()
         return self.classic
 
     def _opened(self) -> tuple[aiohttp.ClientSession, Route]:
-        """Made at the first use: pools belong to the loop that runs, and files may be mended until it works."""
+        """Opens the pool on first use: it needs the running loop, and broken TLS files may be fixed later."""
         if self._session is None or self._route is None:
             self._route = open_route(self.endpoint, self._access)
             self._session = aiohttp.ClientSession(
@@ -299,7 +302,7 @@ class Wire:
         return self._session, self._route
 
     async def credentials(self, image: str) -> Credentials:
-        """This host's, for the registry of an image."""
+        """This host's credentials for the image's registry."""
         return await credentials(self._access.docker_config, image)
 
     async def read(
@@ -311,7 +314,7 @@ class Wire:
         return self._parsed(what, await self._call(request, self._read_timeout_s, Lane.READ), type_)
 
     async def raw(self, what: str, path: str, query: Query = NO_QUERY, bytes_max: int = ACT_BYTES_MAX) -> bytes:
-        """GET, as it comes."""
+        """GET, unparsed."""
         request = Request(what, "GET", path, query, bytes_max=bytes_max)
         return bytes(await self._call(request, self._read_timeout_s, Lane.READ))
 
@@ -326,9 +329,9 @@ class Wire:
         timeout_s: float = ACT_TIMEOUT_S,
         lane: Lane = Lane.ACT,
         registry_auth: str = "",
-        meaning: Meaning = answer_kind,
+        meaning: Classifier = answer_kind,
     ) -> bytes:
-        """A request that changes something; the body of the answer, empty where there is none."""
+        """Sends a write request and returns the response body, which may be empty."""
         data = None if body is None else msgspec.json.encode(body)
         request = Request(what, method, path, query, data, registry_auth, meaning)
         return bytes(await self._call(request, timeout_s, lane))
@@ -343,7 +346,7 @@ class Wire:
         body: JsonObject,
         timeout_s: float = ACT_TIMEOUT_S,
         registry_auth: str = "",
-        meaning: Meaning = answer_kind,
+        meaning: Classifier = answer_kind,
     ) -> T:
         """POST of `body`, the answer parsed as `type_`."""
         answer = await self.act(
@@ -351,8 +354,8 @@ class Wire:
         )
         return self._parsed(what, answer, type_)
 
-    async def remove(self, what: str, path: str, query: Query = NO_QUERY, *, meaning: Meaning = answer_kind) -> None:
-        """DELETE where not there is success."""
+    async def remove(self, what: str, path: str, query: Query = NO_QUERY, *, meaning: Classifier = answer_kind) -> None:
+        """DELETE. A missing object counts as success."""
         try:
             await self.act(what, "DELETE", path, query, meaning=meaning)
         except NotFoundError:
@@ -362,16 +365,15 @@ class Wire:
     async def stream(
         self, request: Request, silence_s: float | None = SILENCE_S
     ) -> AsyncIterator[AsyncIterator[bytes]]:
-        """The answer's chunks as they come, outside the limit of calls, for as long as the engine sends or takes
-        something; None for `silence_s` never ends by itself."""
-        patience = Patience(silence_s)
+        """Streams the response, outside the concurrency limit. `silence_s` is the idle timeout; None disables it."""
+        timer = IdleTimer(silence_s)
         data = request.data
-        sent = data if data is None or isinstance(data, bytes) else patience.sent(data)
+        sent = data if data is None or isinstance(data, bytes) else timer.sent(data)
         async with self._translated(request), AsyncExitStack() as stack:
             await self.version()
-            async with patience.waiting():
+            async with timer.waiting():
                 response = await stack.enter_async_context(self._response(replace(request, data=sent)))
-            yield patience.received(response.content.iter_any())
+            yield timer.received(response.content.iter_any())
 
     async def _call(self, request: Request, timeout_s: float, lane: Lane) -> bytes | bytearray:
         async with self._slots[lane], self._translated(request):
@@ -381,8 +383,7 @@ class Wire:
 
     @asynccontextmanager
     async def _response(self, request: Request) -> AsyncIterator[aiohttp.ClientResponse]:
-        """The answer to a request that was taken; _RefusedError for any other. A redirection is not followed: it would
-        lead to somebody else, with the credentials."""
+        """Sends a request. Raises _RefusedError for errors and for redirects, which could leak credentials."""
         session, route = self._opened()
         version = f"/v{self._version}" if self._version else ""
         async with session.request(
@@ -392,8 +393,8 @@ class Wire:
             headers=request.headers,
             allow_redirects=False,
         ) as response:
-            if response.status in _REDIRECTIONS:
-                raise _RefusedError(response.status, "a redirection, which no Docker Engine answers with")
+            if response.status in _REDIRECTS:
+                raise _RefusedError(response.status, "unexpected redirect; check that this is a Docker Engine")
             if response.status >= 400:
                 raise _RefusedError(response.status, _message(await read_start(response, ERROR_BYTES_MAX)))
             yield response
@@ -402,13 +403,11 @@ class Wire:
         try:
             return msgspec.json.decode(data, type=type_)
         except (msgspec.MsgspecError, RecursionError) as error:
-            raise UnavailableError(
-                f"could not {what} on {self.endpoint}: its answer makes no sense: {error}"
-            ) from error
+            raise UnavailableError(f"could not {what} on {self.endpoint}: invalid response: {error}") from error
 
     @asynccontextmanager
     async def _translated(self, request: Request) -> AsyncIterator[None]:
-        """Foreign errors become ours, with their cause."""
+        """Converts library errors to SkepError."""
         what = request.what
         try:
             yield
@@ -416,29 +415,25 @@ class Wire:
             raise
         except _RefusedError as error:
             raise engine_error(error.status, error.message, what, self.endpoint, request.meaning) from error
-        except SilenceError as error:
-            raise self._silent(what, error, str(error)) from error
+        except IdleTimeoutError as error:
+            raise self._unavailable(what, error, str(error)) from error
         except TimeoutError as error:
-            raise self._silent(what, error, "no answer in time") from error
+            raise self._unavailable(what, error, "no answer in time") from error
         except (aiohttp.ClientConnectionError, TooLongError) as error:
-            raise self._silent(what, error, str(error)) from error
+            raise self._unavailable(what, error, str(error)) from error
         except (aiohttp.ClientError, OSError, ValueError, RecursionError) as error:
-            raise self._silent(what, error, f"{type(error).__name__}: {error}") from error
+            raise self._unavailable(what, error, f"{type(error).__name__}: {error}") from error
 
-    def _silent(self, what: str, error: Exception, reason: str) -> UnavailableError:
-        """The engine may come back as another version."""
+    def _unavailable(self, what: str, error: Exception, reason: str) -> UnavailableError:
+        """Also forgets the API version, because the engine may come back upgraded."""
         fresh, self._version = not self._version, ""
         route_fault = self._route.fault(error, fresh=fresh) if self._route else ""
         known = str(error) if isinstance(error, UnreachableError) else route_fault
         return UnavailableError(redact(f"could not {what} on {self.endpoint}: {shortened(known or reason)}"))
 
 
-_REDIRECTIONS = frozenset({301, 302, 303, 307, 308})
-
-
 def _message(body: bytes) -> str:
-    """Engines put theirs into an object, which has no end where it was too long; what stands before them answers in
-    text."""
+    """The message of an error response: JSON from an engine (possibly truncated), or plain text from a proxy."""
     try:
         return msgspec.json.decode(body, type=_Refusal).message
     except (msgspec.MsgspecError, RecursionError):
@@ -446,14 +441,13 @@ def _message(body: bytes) -> str:
 
 
 def filters_query(filters: Mapping[str, Sequence[str]] | None) -> list[tuple[str, str]]:
-    """The query that the engine's lists take filters in; none for no filters."""
+    """The `filters` query parameter of list calls; empty without filters."""
     return [("filters", json.dumps({name: list(values) for name, values in filters.items()}))] if filters else []
 
 
-# --- JSON values out of a stream of bytes, wherever its packets end.
+# --- JSON streams
 #
-# An Engine ends each value with a newline, a record separator before it, or both; a classic Swarm manager writes
-# nothing between two events.
+# An Engine separates values with a newline, a record separator, or both. A classic Swarm manager uses no separator.
 
 VALUE_BYTES_MAX = 4 * 1024 * 1024
 """One value of a stream; an event carries all labels of its subject."""
@@ -465,25 +459,25 @@ _SHOWN_BYTES = 80
 
 
 async def json_values(chunks: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    """Each object or array as it was written; nothing is decoded.
+    """Splits a stream into undecoded JSON objects and arrays, regardless of chunk boundaries.
 
-    ValueError for anything else between them, for a value over VALUE_BYTES_MAX, and for a stream that ends within one.
+    Raises ValueError for other data, a value over VALUE_BYTES_MAX, or a truncated stream.
     """
-    values = _Values()
+    values = _JsonScanner()
     async for chunk in chunks:
         for value in values.completed_by(chunk):
             yield value
     values.end()
 
 
-class _Values:
-    """The value that is being read, and where in it the last chunk ended: each byte is looked at once.
+class _JsonScanner:
+    """An incremental scanner that reads each byte once.
 
-    Bytes of UTF-8 characters beyond ASCII are never marks, so that a chunk may end within one.
+    A chunk may end inside a UTF-8 character, because non-ASCII bytes are never delimiters.
     """
 
     def __init__(self) -> None:
-        self._begun = bytearray()
+        self._buffer = bytearray()
         self._depth = 0
         self._in_text = self._escaped = False
 
@@ -493,16 +487,16 @@ class _Values:
             if not self._depth:
                 at = _next_value(chunk, at)
             end = self._end_of_value(chunk, at)
-            self._begun += chunk[at:end]
-            if len(self._begun) > VALUE_BYTES_MAX:
+            self._buffer += chunk[at:end]
+            if len(self._buffer) > VALUE_BYTES_MAX:
                 raise ValueError(f"a JSON value of more than {VALUE_BYTES_MAX} bytes")
-            if self._begun and not self._depth:
-                yield bytes(self._begun)
-                self._begun.clear()
+            if self._buffer and not self._depth:
+                yield bytes(self._buffer)
+                self._buffer.clear()
             at = end
 
     def _end_of_value(self, chunk: bytes, at: int) -> int:
-        """Where the value ends, or the chunk."""
+        """The offset after the value, or the length of the chunk if the value continues."""
         if self._escaped:
             at, self._escaped = at + 1, False
         while found := (_MARK_IN_TEXT if self._in_text else _MARK).search(chunk, at):
@@ -519,12 +513,12 @@ class _Values:
         return len(chunk)
 
     def end(self) -> None:
-        if self._begun:
+        if self._buffer:
             raise ValueError("the stream ended within a JSON value")
 
 
 def _next_value(chunk: bytes, at: int) -> int:
-    """Where the next value begins, or the chunk ends."""
+    """The offset of the next value, or the length of the chunk."""
     between = _BETWEEN.match(chunk, at)
     at = between.end() if between else at
     if at < len(chunk) and chunk[at] not in b"{[":

@@ -1,4 +1,4 @@
-"""JSON to containers, images, networks, events."""
+"""Decodes the Engine API's JSON into the types of model/engine.py, without I/O. See also decode_swarm.py."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,13 +12,13 @@ from skep.model.engine import Container, EngineEvent, EngineInfo, Image, Network
 from skep.model.errors import NotFoundError, RejectedError, SkepError, shortened
 from skep.model.json import JsonObject
 
-# --- What a classic Swarm manager takes and says otherwise than an Engine does (semantics.md 5.4).
+# --- Differences of classic Swarm (semantics.md 5.4)
 
 SHARES_OF_A_CORE = 1024
-"""An Engine's weight of one core; the manager counts cores, and weighs them by what the node has (5.4, 7)."""
+"""An Engine's CPU shares per core. The manager expects a number of cores and scales it to the node (5.4, 7)."""
 
 _NO_PLACE = ("no resources available", "Unable to find a node", "unable to find a node")
-"""Its scheduler says no: nothing was made."""
+"""The scheduler rejected the container, so nothing was created."""
 
 _NO_IMAGE = (
     "pull access denied",
@@ -31,11 +31,11 @@ _NO_IMAGE = (
     "Get http",
     'Get "http',
 )
-"""It pulls what is missing as a part of a creation, and answers 500 with the registry's words (5.4, 6)."""
+"""The manager pulls a missing image during create, and returns the registry's error with status 500 (5.4, 6)."""
 
 
 def classic_body(body: JsonObject) -> JsonObject:
-    """The body of a creation, with cores for weights. A part of a core is a whole one: it knows no parts."""
+    """Converts the CPU shares of a create request to cores, rounded up: the manager accepts no fractions."""
     config = body.get("HostConfig")
     shares = config.get("CpuShares") if isinstance(config, Mapping) else None
     if not isinstance(config, Mapping) or not isinstance(shares, int) or not shares:
@@ -44,7 +44,7 @@ def classic_body(body: JsonObject) -> JsonObject:
 
 
 def create_kind(status: int, message: str) -> type[SkepError]:
-    """The meaning of a creation that failed. Whatever is not known for a refusal may have been done (W26)."""
+    """Classifies a failed create. Unless it is a known rejection, the container may exist (W26)."""
     if any(text in message for text in _NO_PLACE):
         return RejectedError
     if status >= 500 and any(text in message for text in _NO_IMAGE):
@@ -53,8 +53,7 @@ def create_kind(status: int, message: str) -> type[SkepError]:
 
 
 def remove_kind(status: int, message: str) -> type[SkepError]:
-    """The meaning of a removal that failed: of what somebody else has removed, the manager passes on its engine's words
-    under another status, for as long as it remembers it."""
+    """Classifies a failed removal. The manager does not return 404 for a removed container that it still caches."""
     return NotFoundError if "No such container" in message else answer_kind(status, message)
 
 
@@ -62,12 +61,15 @@ _NODE = " "
 _DETAIL = "└"
 _UNNAMED = "(unknown)"
 _DOWN = frozenset({"Unhealthy", "Disconnected", "Maintenance"})
-"""States that a node has which the manager reached before: what is on it is listed as Host Down."""
+"""States of a node that was reachable before. Its containers are listed as Host Down."""
 
 
 def read_nodes(status: Sequence[Sequence[str]]) -> tuple[tuple[str, bool], ...]:
-    """The engines of `SystemStatus` in GET /info, and whether the manager reaches them: ` NAME` and its address, then
-    lines that begin with `└`. One that was never reached has no name, and nothing is on it."""
+    """The name and reachability of each engine in `SystemStatus` of GET /info.
+
+    Each has a ` NAME` line, then detail lines that begin with `└`. An engine that was never reached has no name and no
+    containers, and is skipped.
+    """
     nodes: dict[str, bool] = {}
     name = ""
     for label, value in (line for line in status if len(line) == 2):
@@ -81,9 +83,7 @@ def read_nodes(status: Sequence[Sequence[str]]) -> tuple[tuple[str, bool], ...]:
     return tuple(nodes.items())
 
 
-# --- The Engine API's JSON as the values of model/engine.py, the engine's own part: itself, images, networks, events.
-#
-# Pure. This and the other docker_read modules are the only places that know the API's field names.
+# --- Engine info, volumes, networks, images, events and logs
 
 
 class _Id(Struct):
@@ -106,7 +106,7 @@ class _SwarmInfo(Struct, rename="pascal"):
 
     @property
     def own_address(self) -> str:
-        """Where a manager is reached by the other nodes, with its port."""
+        """The address and port that this manager advertises."""
         return next((one.addr for one in self.remote_managers or () if one.node_id == self.node_id), "")
 
 
@@ -127,9 +127,9 @@ class InfoAnswer(Struct, rename="pascal"):
 
 
 def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
-    """A manager that lost its quorum still says ControlAvailable, and why it can't control in Error.
+    """A manager without quorum still reports ControlAvailable, and sets Error.
 
-    A classic Swarm manager has no ID: its name stands for it.
+    A classic Swarm manager has no ID, so its name is used.
     """
     swarm = answer.swarm
     return EngineInfo(
@@ -156,7 +156,7 @@ def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
 
 
 class VolumeAnswer(Struct, rename="pascal"):
-    """One of GET /volumes."""
+    """An item of GET /volumes."""
 
     name: str
     labels: dict[str, str] | None = None
@@ -187,7 +187,7 @@ class _Attached(Struct):
 
 
 class NetworkAnswer(Struct, rename="pascal"):
-    """One of GET /networks, or the same of an inspected one, which alone tells who is on it."""
+    """An item of GET /networks, or an inspected network. Only the latter lists its containers."""
 
     id: str
     name: str
@@ -199,7 +199,7 @@ class NetworkAnswer(Struct, rename="pascal"):
 
 
 def read_network(answer: NetworkAnswer) -> Network:
-    """A network; the addresses are those that were told."""
+    """A network. It has addresses only if it was inspected."""
     pools = (answer.ipam.config if answer.ipam else None) or []
     addresses = (attached.address.partition("/")[0] for attached in (answer.containers or {}).values())
     return Network(
@@ -238,18 +238,18 @@ class ManifestAnswer(Struct):
 
 
 def read_platforms(answer: ManifestAnswer) -> tuple[str, ...]:
-    """As `linux/amd64`. What is listed beside an image, such as how it was built, has none."""
+    """Platforms such as `linux/amd64`. Skips entries without one, such as build attestations."""
     found = (platform(one.os, one.architecture) for one in answer.platforms or [])
     return tuple(dict.fromkeys(filter(None, found)))
 
 
 def read_image(answer: ImageDetails) -> Image:
-    """An image. One that was built here may be listed with a digest that is none."""
+    """An image, without the `<none>` digest that a locally built image may have."""
     return Image(answer.id, tuple(digest for digest in answer.repo_digests or [] if not digest.startswith("<none>")))
 
 
 class ImageAnswer(Struct, rename="pascal"):
-    """One of GET /images/json."""
+    """An item of GET /images/json."""
 
     id: str
     repo_tags: list[str] | None = None
@@ -275,13 +275,13 @@ _event_decoder = msgspec.json.Decoder(_EventAnswer)
 
 
 def read_event(value: bytes) -> EngineEvent:
-    """One value of /events; msgspec.DecodeError (a ValueError) when it is none."""
+    """Decodes one value of /events. Raises msgspec.DecodeError, a ValueError."""
     event = _event_decoder.decode(value)
     return EngineEvent(event.type, event.action, event.actor.id, event.actor.attributes or {})
 
 
 def is_wanted(event: EngineEvent, filters: Mapping[str, Sequence[str]]) -> bool:
-    """Whether an engine would send it to whoever gave these filters: on type, event and label."""
+    """Whether the event matches the type, event and label filters, by the engine's rules."""
     labels = event.attributes
     facts = {
         "type": {event.type},
@@ -308,12 +308,12 @@ class Progress(Struct):
 
     @property
     def failure(self) -> str:
-        """Why it failed, empty where it did not: Engines are going to leave `error` out."""
+        """The error message, or empty. Falls back to `errorDetail`, because `error` is deprecated."""
         return self.error or (self.detail.message if self.detail else "")
 
 
 def unix_s(text: str) -> float:
-    """RFC 3339 with up to nine decimals as Unix time; 0 for what is empty or no time."""
+    """Converts RFC 3339 with up to nine decimals to Unix time; 0 if empty or invalid."""
     try:
         return max(0.0, datetime.fromisoformat(text).timestamp())
     except ValueError:
@@ -321,7 +321,7 @@ def unix_s(text: str) -> float:
 
 
 def log_text(data: bytes) -> str:
-    """A container's log: frames of eight bytes of head and a payload, or plain bytes from a terminal."""
+    """Decodes a container's log: frames with an 8-byte header, or raw bytes from a TTY."""
     if not _is_framed(data):
         return data.decode(errors="replace")
     out, at = bytearray(), 0
@@ -336,10 +336,10 @@ def _is_framed(data: bytes) -> bool:
     return len(data) >= 8 and data[0] in (0, 1, 2) and data[1:4] == b"\0\0\0"
 
 
-# --- The Engine API's JSON as the values of model/engine.py, containers: listed and inspected. Pure.
+# --- Containers
 
 HOST_DOWN = "Host Down"
-"""What a classic Swarm manager says of a container whose engine does not answer it (semantics.md 5.4)."""
+"""Classic Swarm's status for a container on an unreachable engine (semantics.md 5.4)."""
 
 
 class _Endpoint(Struct):
@@ -360,7 +360,7 @@ class _PortAnswer(Struct, rename="pascal"):
 
 
 class ContainerAnswer(Struct, rename="pascal"):
-    """One of GET /containers/json."""
+    """An item of GET /containers/json."""
 
     id: str
     names: list[str] | None = None
@@ -440,7 +440,7 @@ class InspectAnswer(Struct, rename="pascal"):
 
 
 def read_inspected(answer: InspectAnswer) -> Container:
-    """The same as of a listing, without `status`. Of one that does not run, the last health check says nothing."""
+    """Like `read_container`, but without `status`. Ignores the health of a container that is not running."""
     state, running = answer.state, answer.state.status == "running"
     health = state.health.status if state.health and running else ""
     return Container(
@@ -460,7 +460,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
 
 
 def _bound(ports: Mapping[str, list[_Binding] | None]) -> Iterable[tuple[int, int, str]]:
-    """From `80/tcp` to where it is bound on the host."""
+    """The host port, container port and protocol of each binding."""
     for target, bindings in ports.items():
         port, _, protocol = target.partition("/")
         for binding in bindings or []:
@@ -468,7 +468,7 @@ def _bound(ports: Mapping[str, list[_Binding] | None]) -> Iterable[tuple[int, in
 
 
 def _published(ports: Iterable[tuple[int, int, str]]) -> tuple[tuple[int, int, str], ...]:
-    """Each once, though it is bound for IPv4 and for IPv6; those that are only exposed are left out."""
+    """Published ports, without IPv4/IPv6 duplicates and ports that are only exposed."""
     return tuple(sorted({port for port in ports if port[0]}))
 
 
@@ -477,14 +477,14 @@ def _addresses(networks: _Networks) -> dict[str, str]:
 
 
 def own_name(names: list[str]) -> str:
-    """The container's name among its links' (`/other/alias`), without slashes.
+    """The container's name, ignoring link names (`/other/alias`).
 
-    A classic Swarm manager writes the engine before it: `/node/name` (semantics.md 5.4).
+    A classic Swarm manager prefixes it with the engine: `/node/name` (semantics.md 5.4).
     """
     return min(names, key=lambda name: (name.count("/"), name), default="").rpartition("/")[2]
 
 
 def node_of(names: list[str]) -> str:
-    """The engine that a classic Swarm manager writes before a container's own name; empty where there is none."""
+    """The engine prefix of a container's name on classic Swarm; otherwise empty."""
     own = min(names, key=lambda name: (name.count("/"), name), default="").strip("/")
     return own.rpartition("/")[0]

@@ -1,4 +1,4 @@
-"""The Engine API's JSON as the values of model/engine.py, the Swarm's part: tokens, nodes, services, tasks. Pure."""
+"""Decodes the Engine API's JSON for Swarm tokens, nodes, services and tasks, without I/O."""
 
 from functools import lru_cache
 from hashlib import sha256
@@ -80,7 +80,7 @@ class _ManagerStatus(Struct, rename="pascal"):
 
 
 class NodeAnswer(Struct, rename="pascal"):
-    """One of GET /nodes."""
+    """An item of GET /nodes."""
 
     id: str = field(name="ID")
     version: _Version = _NO_VERSION
@@ -92,7 +92,7 @@ class NodeAnswer(Struct, rename="pascal"):
 
 
 def read_node(answer: NodeAnswer) -> Node:
-    """A node; what a worker lacks of a manager's part is empty."""
+    """A node. The manager fields are empty for a worker."""
     manager = answer.manager_status
     engine = answer.description.engine
     return Node(
@@ -130,7 +130,7 @@ class _UpdateStatus(Struct, rename="pascal"):
 
 
 class ServiceAnswer(Struct, rename="pascal"):
-    """One of GET /services; the spec is kept whole."""
+    """An item of GET /services; the spec is kept whole."""
 
     id: str = field(name="ID")
     spec: dict[str, Any]
@@ -181,7 +181,7 @@ class _TaskStatus(Struct, rename="pascal"):
 
 
 class TaskAnswer(Struct, rename="pascal"):
-    """One of GET /tasks."""
+    """An item of GET /tasks."""
 
     id: str = field(name="ID")
     service_id: str = field(name="ServiceID", default="")
@@ -195,7 +195,7 @@ class TaskAnswer(Struct, rename="pascal"):
 
 
 def read_task(answer: TaskAnswer) -> Task:
-    """A task; only the ports of host mode are its own."""
+    """A task, with its host-mode ports only."""
     status = answer.status
     ports = (status.port_status.ports if status.port_status else None) or []
     return Task(
@@ -218,17 +218,17 @@ def read_task(answer: TaskAnswer) -> Task:
 
 
 _HASHED = ("ContainerSpec", "Resources", "Networks", "RestartPolicy", "LogDriver", "ForceUpdate")
-"""What makes new tasks when it changes, as placement alone does not (W39). Of the rest an engine tells some of a
-service and not of its tasks (20.10 does so of `Runtime`); fields that are empty it leaves out, of both."""
+"""Fields whose change replaces tasks; a change of placement alone does not. Other fields can differ between a service
+and its tasks (`Runtime` in 20.10). The engine omits empty fields from both (W39)."""
 
 
 _PLACED = ("Placement",)
-"""To a Swarm, none is another one than an empty one: with a newer login beside that, it makes new tasks."""
+"""Swarm distinguishes a missing placement from an empty one. That change plus a new login replaces the tasks."""
 
 
 @lru_cache(maxsize=1024)
 def _hash_of_text(spec: bytes, fields: tuple[str, ...] = _HASHED) -> str:
-    """Most tasks of a service have the same one, to the letter."""
+    """Cached, because most tasks of a service have identical specs."""
     return _hash_of(json.decode(spec), fields) if spec else ""
 
 

@@ -1,4 +1,4 @@
-"""What a Docker Engine's refusals mean, as errors named after what to do: the only place that reads its texts."""
+"""Classifies the Docker Engine's error responses by what the caller should do next."""
 
 import re
 from collections.abc import Callable
@@ -17,7 +17,7 @@ from skep.model.errors import (
 
 _TOKEN = re.compile(r"SWMTKN-[\w.-]+")
 
-# Texts come before the status: the engine answers 500 to much that is no fault of its own (semantics.md 5.2).
+# The text takes precedence over the status: the engine also returns 500 for many client errors (semantics.md 5.2).
 _CONFLICTS = (
     "update out of sequence",  # a version on /nodes or /services that is out of date
     "code = AlreadyExists",
@@ -51,19 +51,21 @@ _REFUSALS = (
     "not supported",
 )
 _MISSING = ("code = NotFound",)
-_PASSING = (
+_TEMPORARY = (
     "is already in use by service",  # a published port
     "not found",  # a secret or config that was removed a moment ago
     "no ingress network is present",
     "code = PermissionDenied",
 )
 _MODE_CHANGE = "service mode change is not allowed"
-"""SwarmKit says so last: it has checked the rest of the spec by then."""
+"""SwarmKit checks this last, so the rest of the spec is valid."""
 
 
 class UnreachableError(OSError):
-    """There is no way to an engine, and why, in words: what it answers to is `could not …`. Made into an
-    UnavailableError by the wire; an OSError, so that the connection pool lets it through."""
+    """The reason why an engine cannot be reached. `Connection` turns it into an UnavailableError.
+
+    It is an OSError so that the connection pool passes it through.
+    """
 
 
 def redact(text: str) -> str:
@@ -75,12 +77,12 @@ def _contains(text: str, parts: tuple[str, ...]) -> bool:
     return any(part in text for part in parts)
 
 
-Meaning = Callable[[int, str], type[SkepError]]
-"""What an answer of some status and text asks of whoever called."""
+Classifier = Callable[[int, str], type[SkepError]]
+"""Maps the status and text of an error response to an error class."""
 
 
 def answer_kind(status: int, message: str) -> type[SkepError]:
-    """The meaning of most answers."""
+    """The default classifier."""
     if _contains(message, _CONFLICTS):
         return ConflictError
     if _contains(message, _UNAVAILABLE):
@@ -95,31 +97,29 @@ def answer_kind(status: int, message: str) -> type[SkepError]:
 
 
 def pull_kind(status: int, message: str) -> type[SkepError]:
-    """The meaning of a pull that failed: the engine passes on what its registry said, under any status, and nobody can
-    tell for sure whether it is for good (semantics.md W32 waits alike for both)."""
+    """Classifies a failed pull. The engine relays the registry's error under any status, so permanent and temporary
+    failures look the same and get the same back-off (semantics.md W32)."""
     return NoImageError
 
 
 def start_kind(status: int, message: str) -> type[SkepError]:
-    """The meaning of a start that failed: 404 is also the answer where something that the container needs is missing
-    (`network x not found`)."""
+    """Classifies a failed start. A 404 can also mean a missing dependency (`network x not found`)."""
     kind = answer_kind(status, message)
     return RejectedError if kind is NotFoundError and not message.startswith("No such container") else kind
 
 
 def service_kind(status: int, message: str) -> type[SkepError]:
-    """The meaning of a service's spec that was not taken: for good, but where it lacks or fights over something of the
-    cluster, which may change without it."""
+    """Classifies a rejected service spec: permanent, unless a cluster resource is missing or in use."""
     if _MODE_CHANGE in message:
         return MadeAnewError
     kind = answer_kind(status, message)
-    return SpecRefusedError if kind is RejectedError and not _contains(message, _PASSING) else kind
+    return SpecRefusedError if kind is RejectedError and not _contains(message, _TEMPORARY) else kind
 
 
-def engine_error(status: int, message: str, what: str, endpoint: str, meaning: Meaning = answer_kind) -> SkepError:
-    """The error for an answer of `status` with the engine's own `message`; `what` is an infinitive ("start x").
+def engine_error(status: int, message: str, what: str, endpoint: str, meaning: Classifier = answer_kind) -> SkepError:
+    """The error for a failed response. `what` is the attempted action ("start x").
 
-    0 is an error that came inside a stream whose status was 200.
+    Status 0 stands for an error inside a stream whose HTTP status was 200.
     """
     text = redact(
         f"could not {what} on {endpoint}: the engine answered {status or 'in its stream'}: {shortened(message.strip())}"

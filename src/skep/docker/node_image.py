@@ -1,4 +1,4 @@
-"""Builds the machine image."""
+"""Builds the machine image and the example image from this host's programs, without a registry."""
 
 import asyncio
 import io
@@ -15,7 +15,7 @@ from typing import IO
 from skep.model.errors import NoImageError, NotFoundError, RejectedError
 from skep.ports import Engine
 
-# --- Files for an image, gathered from this host's own programs: what to copy, and the tar of it. Blocking; no engine.
+# --- File system of an image (blocking I/O)
 
 SEARCH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/libexec/docker:/usr/local/libexec/docker"
 """Docker's own packages keep docker-init and docker-proxy in libexec."""
@@ -32,11 +32,11 @@ PACKAGES: Mapping[str, str] = {
     "ip": "iproute2",
     "busybox": "busybox-static",
 }
-"""What a node needs, with the Debian package that brings it."""
+"""The programs that a machine needs, and their Debian packages."""
 
 IPTABLES_NAMES = tuple(family + suffix for family in ("iptables", "ip6tables") for suffix in ("", "-save", "-restore"))
 CERTIFICATES = Path("/etc/ssl/certs/ca-certificates.crt")
-"""So that engines of machines can pull from registries, where there are any."""
+"""Copied if present, so that machines can pull from registries."""
 
 LDD_TIMEOUT_S = 20
 
@@ -53,7 +53,7 @@ class Entry:
 
 
 def find_programs(names: Iterable[str], search: str = SEARCH) -> Mapping[str, Path]:
-    """Where programs are, links followed; RejectedError lists all that are missing and what brings them."""
+    """The resolved paths of programs. Raises RejectedError with the missing programs and their packages."""
     found = {name: shutil.which(name, path=search) for name in names}
     missing = sorted(name for name, path in found.items() if path is None)
     if missing:
@@ -93,14 +93,14 @@ def _libraries(programs: Sequence[Path]) -> list[Entry]:
 
 
 def _busybox(busybox: Path, taken: Iterable[str]) -> list[Entry]:
-    """busybox and a link for each of its applets that is no program of its own."""
+    """busybox, with a link for each applet that is not in `taken`."""
     answer = subprocess.run([busybox, "--list"], capture_output=True, text=True, timeout=LDD_TIMEOUT_S, check=True)
     applets = sorted(set(answer.stdout.split()) - set(taken) - {"busybox"})
     return [Entry("bin/busybox", busybox), *(Entry(f"bin/{applet}", link="busybox") for applet in applets)]
 
 
 def _xtables() -> list[Entry]:
-    """iptables' modules under all their names, where they are looked up."""
+    """The iptables modules, at their original paths."""
     roots = (Path("/usr/lib"), Path("/usr/local/lib"), Path("/lib"))
     folders = {
         folder.resolve() for root in roots for pattern in ("*/xtables", "xtables") for folder in root.glob(pattern)
@@ -110,7 +110,7 @@ def _xtables() -> list[Entry]:
 
 
 def node_entries() -> list[Entry]:
-    """A machine's file system: this host's engine with what it calls, and busybox for the rest."""
+    """A machine's file system: this host's engine, its dependencies, and busybox."""
     programs = find_programs(PACKAGES)
     modules = _xtables()
     own = [name for name in PACKAGES if name not in ("busybox", "iptables")]
@@ -130,13 +130,13 @@ def node_entries() -> list[Entry]:
 
 
 def example_entries() -> list[Entry]:
-    """A small file system that is busybox alone."""
+    """A file system with only busybox."""
     busybox = find_programs(["busybox"])["busybox"]
     return [*_base(), *_busybox(busybox, ()), *_libraries([busybox])]
 
 
 def write_tar(entries: Sequence[Entry], out: IO[bytes]) -> None:
-    """The entries as an uncompressed tar stream; their times are 0, so that it is the same each time."""
+    """Writes an uncompressed tar stream. All timestamps are 0, so that it is reproducible."""
     with tarfile.open(mode="w|", fileobj=out, format=tarfile.GNU_FORMAT) as tar:
         for entry in entries:
             _add(tar, entry)
@@ -161,19 +161,19 @@ def _add(tar: tarfile.TarFile, entry: Entry) -> None:
         tar.addfile(member)
 
 
-# --- Images that need no registry: the node image that machines run, and the example's web server.
+# --- Images
 
 REGISTRY_IMAGE = "docker:dind"
-"""What people expect a machine to run, where it can be had."""
+"""The preferred machine image, if it can be pulled."""
 RECIPE = 1
-"""Counts changes of the tree that is built; part of the tag, so that an older image is not taken for this one."""
+"""Version of the image's contents. It is part of the tag, so that an outdated image is not reused."""
 CHUNK_BYTES = 1024 * 1024
 
 EXAMPLE_IMAGE = "skep/web:1"
 EXAMPLE_SCRIPT = (
     'trap "exit 0" TERM INT; echo "hello from $(hostname)" > /www/index.html; httpd -f -p 8080 -h /www & wait'
 )
-"""The trap, because process 1 ignores signals that it does not handle: without it each stop takes the whole grace."""
+"""PID 1 ignores unhandled signals. Without the trap, each stop would take the whole grace period."""
 
 
 class NodeImages:
@@ -187,9 +187,9 @@ class NodeImages:
         self._pull_failed = False
 
     async def ensure(self, wanted: str = "") -> str:
-        """The name of an image that the engine has now: `wanted`, else the registry's, else one built here.
+        """Makes an image available and returns its name: `wanted`, else the registry's, else a local build.
 
-        NotFoundError when `wanted` can't be had; RejectedError when nothing can be built, with what is missing.
+        Raises NotFoundError if `wanted` cannot be pulled, and RejectedError if the build lacks programs.
         """
         async with self._lock:
             held = (await self._engine.image_ids()).keys()
@@ -200,14 +200,14 @@ class NodeImages:
             return await self._built(held)
 
     async def _named(self, wanted: str, held: Collection[str]) -> str:
-        """An image that was asked for by name is waited for as long as it comes."""
+        """The pull timeout does not apply to an explicitly named image."""
         if wanted not in held:
             try:
                 await self._engine.fetch_image(wanted)
             except NoImageError as error:
                 raise NotFoundError(
-                    f"the node image {wanted} is not on {self._engine.endpoint} and no registry gave it: load it "
-                    f"there, or name none and one is built from this host's engine ({error})"
+                    f"the node image {wanted} is not on {self._engine.endpoint} and could not be pulled: load it "
+                    f"there, or leave the image unset to use the default ({error})"
                 ) from error
         return wanted
 
@@ -224,7 +224,7 @@ class NodeImages:
 
 
 async def build_example_image(engine: Engine, name: str = EXAMPLE_IMAGE) -> str:
-    """An image of busybox alone that answers `hello from HOSTNAME` on port 8080; made only if it is not there."""
+    """Builds a busybox image that serves `hello from HOSTNAME` on port 8080, unless it exists."""
     if name not in await engine.image_ids():
         command = f'CMD ["sh", "-c", {_quoted(EXAMPLE_SCRIPT)}]'
         await _import(engine, name, example_entries, [command, "EXPOSE 8080", "LABEL skep.image=example"])
@@ -232,7 +232,7 @@ async def build_example_image(engine: Engine, name: str = EXAMPLE_IMAGE) -> str:
 
 
 def built_name(engine_version: str) -> str:
-    """The tag of a node image that was built from an engine of this version (`20.10.24+dfsg1` has no plus in a tag)."""
+    """The name of the image built for an engine version. Replaces characters that tags forbid, such as `+`."""
     return f"skep/node:{re.sub(r'[^A-Za-z0-9_.-]', '.', engine_version)}-{RECIPE}"
 
 
@@ -253,7 +253,7 @@ async def tar_stream(entries: Sequence[Entry]) -> AsyncIterator[bytes]:
             while chunk := await asyncio.to_thread(source.read, CHUNK_BYTES):
                 yield chunk
     finally:
-        # Whoever stopped reading has closed the pipe, which ends the writer.
+        # The read end is closed by now, which stops the writer.
         await asyncio.gather(writer, return_exceptions=True)
     writer.result()
 

@@ -1,4 +1,4 @@
-"""Credentials for registries, as docker's own client keeps them: read when they are used, never kept, never logged."""
+"""Reads registry credentials from the Docker CLI's configuration. They are never stored or logged."""
 
 import asyncio
 import base64
@@ -14,21 +14,21 @@ from typing import Any
 from skep.ports import Clock
 
 DOCKER_HUB = "https://index.docker.io/v1/"
-"""Under what name docker's client keeps the credentials of images that name no registry."""
+"""The Docker CLI's credential key for images without a registry host."""
 HELPER_TIMEOUT_S = 10.0
-"""A helper asks a keychain or a cloud; one that waits for a person would wait for ever."""
+"""Enough for a keychain or cloud request. Stops a helper that waits for user input."""
 HELPER_TRUST_S = 60.0
-"""How long an answer of a helper is taken for what it would say again: each question starts a program."""
+"""How long a login's hash is cached, because each lookup may start a helper process."""
 _NOT_FOUND = "credentials not found"
-"""How helpers say that they have none for this registry."""
+"""A helper's output if it has no credentials for the registry."""
 _TOKEN_USER = "<token>"
 
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """`header` is the value of X-Registry-Auth, empty where there are no credentials; a secret.
+    """`header` is the secret value of X-Registry-Auth; empty without credentials.
 
-    `complaint` says why those that docker's settings speak of could not be had, without any of their content.
+    `complaint` explains why configured credentials could not be read. It contains no secrets.
     """
 
     header: str = field(default="", repr=False)
@@ -39,25 +39,25 @@ NOBODY = Credentials()
 
 
 def registry_of(image: str) -> str:
-    """The key that docker keeps the credentials of an image's registry under: its host, or Docker Hub's URL."""
+    """The credential key of an image's registry: its host, or Docker Hub's URL."""
     first, slash, _ = image.partition("@")[0].partition("/")
     is_host = bool(slash) and ("." in first or ":" in first or first == "localhost")
     return first if is_host and first not in ("docker.io", "index.docker.io") else DOCKER_HUB
 
 
 async def credentials(folder: Path | None, image: str) -> Credentials:
-    """What docker's settings in `folder` hold for an image's registry. Never raises: pulling may do without."""
+    """The credentials for an image's registry. Never raises, because an anonymous pull may work."""
     if folder is None:
         return NOBODY
     registry, config = registry_of(image), folder / "config.json"
     try:
         settings = json.loads(config.read_bytes())
         helper = _helper(settings, registry)
-        found = await _ask(helper, registry) if helper else _stored(settings, registry)
+        found = await _run_helper(helper, registry) if helper else _stored(settings, registry)
     except FileNotFoundError:
         return NOBODY
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-        # Only the kind of an error: its text may quote what stands in the file.
+        # Report only the error type: its message could quote secrets from the file.
         return Credentials(complaint=f"docker's settings in {config} could not be read ({type(error).__name__})")
     except _HelperError as error:
         return Credentials(complaint=str(error))
@@ -65,32 +65,32 @@ async def credentials(folder: Path | None, image: str) -> Credentials:
 
 
 class Logins:
-    """Tells when this host's logins have changed, of which Swarms keep copies. What they are never leaves here."""
+    """Detects changes to this host's registry logins, because Swarms keep copies. Exposes only hashes."""
 
     def __init__(self, folder: Path | None, clock: Clock) -> None:
-        """`folder`: where docker's settings are."""
+        """`folder` is the Docker CLI's configuration directory."""
         self._folder, self._clock = folder, clock
-        self._known: dict[str, _Known] = {}
-        self._turns: dict[str, asyncio.Lock] = {}
+        self._known: dict[str, _CachedLogin] = {}
+        self._locks: dict[str, asyncio.Lock] = {}
 
     async def mark(self, image: str) -> str:
-        """Another one once the credentials for the image's registry are others; empty where there are none."""
+        """A hash of the credentials for the image's registry; empty without credentials."""
         stamp = _stamp(self._folder)
         if stamp is None:
             return ""
         registry = registry_of(image)
-        async with self._turns.setdefault(registry, asyncio.Lock()):
+        async with self._locks.setdefault(registry, asyncio.Lock()):
             known, now_s = self._known.get(registry), self._clock.monotonic_s()
             if known is None or known.stamp != stamp or now_s - known.at_s >= HELPER_TRUST_S:
                 header = (await credentials(self._folder, image)).header
                 mark = hashlib.sha256(header.encode()).hexdigest() if header else ""
-                known = self._known[registry] = _Known(stamp, now_s, mark)
+                known = self._known[registry] = _CachedLogin(stamp, now_s, mark)
             return known.mark
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
-    """What was told of a registry at this moment, when docker's settings had this stamp."""
+class _CachedLogin:
+    """A cached hash, with its time and the stamp of config.json."""
 
     stamp: tuple[int, int, int]
     at_s: float
@@ -98,7 +98,7 @@ class _Known:
 
 
 def _stamp(folder: Path | None) -> tuple[int, int, int] | None:
-    """Of docker's settings; None where there are none."""
+    """The inode, mtime and size of config.json; None if it is missing."""
     if folder is None:
         return None
     try:
@@ -109,7 +109,7 @@ def _stamp(folder: Path | None) -> tuple[int, int, int] | None:
 
 
 class _HelperError(Exception):
-    """A credential helper that gave nothing, with its reason."""
+    """A credential helper failed."""
 
 
 def _helper(settings: Mapping[str, Any], registry: str) -> str:
@@ -121,7 +121,7 @@ def _helper(settings: Mapping[str, Any], registry: str) -> str:
 
 
 def _stored(settings: Mapping[str, Any], registry: str) -> dict[str, str]:
-    """`auths` holds them in plain: base64 of USER:PASSWORD, or a token."""
+    """Reads `auths`, which is unencrypted: base64 of USER:PASSWORD, or a token."""
     auths = settings.get("auths") or {}
     entry = auths.get(registry) or next((auths[key] for key in auths if _host(key) == _host(registry)), None)
     if not entry:
@@ -138,8 +138,8 @@ def _host(key: str) -> str:
     return key.partition("://")[2].partition("/")[0] if "://" in key else key.partition("/")[0]
 
 
-async def _ask(helper: str, registry: str) -> dict[str, str]:
-    """Empty where the helper has none. _HelperError with its own words otherwise."""
+async def _run_helper(helper: str, registry: str) -> dict[str, str]:
+    """Runs a credential helper. The result is empty if it has no credentials. Raises _HelperError."""
     program = f"docker-credential-{helper}"
     try:
         process = await asyncio.create_subprocess_exec(

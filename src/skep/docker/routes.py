@@ -1,4 +1,4 @@
-"""From URL or docker context to a connection."""
+"""Turns an endpoint into a connection pool (unix, TCP, TLS, ssh, docker context), and finds this host's engine."""
 
 import errno
 import hashlib
@@ -19,33 +19,33 @@ from aiohttp.client_exceptions import UnixClientConnectorError
 
 from skep.docker.errors import UnreachableError
 from skep.docker.tls import RenewingContext, hung_up_fault, tls_fault
-from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, PipedConnector, SshConnector, parts_of
+from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, SshConnector, TunnelConnector, parts_of
 from skep.docker.tunnels import SCHEME as EXEC
 from skep.model.engine import TlsFiles
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.ports import Engine
 from skep.specs.endpoints import endpoint_fault, ssh_target, without_password
 
-# --- Contexts of docker's own client: where they lead, and with which certificates.
+# --- Docker contexts
 
 DEFAULT_SOCKET = Path("/var/run/docker.sock")
 
 
 @dataclass(frozen=True, slots=True)
 class DockerContext:
-    """`host` is an endpoint; `tls` is None where it is spoken to without."""
+    """`host` is an endpoint. `tls` is None if the context does not use TLS."""
 
     host: str
     tls: TlsFiles | None = None
 
 
 def docker_folder(environ: Mapping[str, str], home: Path) -> Path:
-    """Where docker's client keeps its settings."""
+    """The configuration directory of the Docker CLI."""
     return Path(environ["DOCKER_CONFIG"]) if environ.get("DOCKER_CONFIG") else home / ".docker"
 
 
 def may_be_there(path: Path) -> bool:
-    """Also for one in a folder that can't be searched: who reads it says so."""
+    """Also true if a parent directory is inaccessible, so that reading the file reports the error."""
     try:
         return path.exists()
     except PermissionError:
@@ -53,7 +53,7 @@ def may_be_there(path: Path) -> bool:
 
 
 def read_context(folder: Path, name: str) -> DockerContext:
-    """The context of that name below docker's folder. UnreachableError says what is missing, and where."""
+    """Reads a context from the Docker CLI's directory. Raises UnreachableError if it is missing or broken."""
     if name == "default":
         return DockerContext(f"unix://{DEFAULT_SOCKET}")
     digest = hashlib.sha256(name.encode()).hexdigest()
@@ -73,26 +73,26 @@ def _endpoint(meta: Path, name: str) -> Mapping[str, Any]:
     try:
         endpoint = json.loads(meta.read_bytes())["Endpoints"]["docker"]
     except FileNotFoundError as error:
-        raise UnreachableError(f"docker knows no context {name!r} ({meta}): see docker context ls") from error
+        raise UnreachableError(f"docker context {name!r} not found ({meta}): see `docker context ls`") from error
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise UnreachableError(f"the docker context {name!r} has no readable endpoint in {meta}: {error!r}") from error
     if not isinstance(endpoint, dict) or not endpoint.get("Host"):
-        raise UnreachableError(f"the docker context {name!r} has no readable endpoint in {meta}: it names no host")
+        raise UnreachableError(f"the docker context {name!r} has no readable endpoint in {meta}: Host is missing")
     return endpoint
 
 
-# --- From an endpoint to a pool of connections: unix sockets, TCP with and without TLS, ssh, docker's contexts.
+# --- Connection pools
 
 PLAIN_PORT, TLS_PORT = 2375, 2376
-"""What docker's own client takes where an endpoint names none."""
+"""The default ports of the Docker CLI."""
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What it takes to reach engines beyond their URLs.
+    """Credentials and tools for connecting to engines.
 
-    tls: files by endpoint. docker_config: the folder of docker's own client with its contexts and its credentials for
-    registries; None uses neither. ssh: how OpenSSH's client is called.
+    tls: files by endpoint. docker_config: the Docker CLI's directory, with contexts and registry credentials; None
+    disables both. ssh: the OpenSSH command.
     """
 
     tls: Mapping[str, TlsFiles] = field(default_factory=dict)
@@ -102,7 +102,7 @@ class Access:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """An open way to an engine: `url` is where requests go, in the pool of `connector`. `tls` is None in the clear."""
+    """The base URL and connection pool of an engine. `tls` is None without TLS."""
 
     url: str
     connector: aiohttp.BaseConnector
@@ -110,20 +110,20 @@ class Route:
 
     async def close(self) -> None:
         await self.connector.close()
-        if isinstance(self.connector, PipedConnector):
-            await self.connector.end_carriers()
+        if isinstance(self.connector, TunnelConnector):
+            await self.connector.end_tunnels()
 
     def fault(self, error: BaseException, *, fresh: bool) -> str:
-        """Why a connection failed, where its own words don't say it; empty where they do.
+        """Explains a connection failure; empty if the error's own message is enough.
 
-        `fresh`: nothing has been heard yet.
+        `fresh`: the engine has not responded yet.
         """
         causes = tuple(_causes(error))
         said = [str(cause) for cause in causes if isinstance(cause, UnreachableError)]
         said += [_no_connection(cause) for cause in causes if type(cause) in _NO_CONNECTION]
         if said or self.tls is None:
             return said[0] if said else ""
-        # aiohttp's own errors of TLS are only wrapped around ssl's.
+        # aiohttp's TLS errors only wrap those of ssl.
         faults = [one for one in causes if isinstance(one, ssl.SSLError) and not isinstance(one, aiohttp.ClientError)]
         if not faults and not (fresh and any(isinstance(cause, _HUNG_UP) for cause in causes)):
             return ""
@@ -132,16 +132,16 @@ class Route:
 
 _NO_CONNECTION = (aiohttp.ClientConnectorError, aiohttp.ClientConnectorDNSError, UnixClientConnectorError)
 _REASONS = {
-    errno.ECONNREFUSED: "nobody listens there",
+    errno.ECONNREFUSED: "connection refused",
     errno.ENOENT: "there is no such socket",
-    errno.EACCES: "this user may not open it: is it in the group docker?",
+    errno.EACCES: "permission denied: check that this user is in the docker group",
 }
 
 
 def _no_connection(error: BaseException) -> str:
     assert isinstance(error, aiohttp.ClientConnectorError)
     if isinstance(error, aiohttp.ClientConnectorDNSError):
-        return f"the name {error.host} is not known ({error.os_error.strerror})"
+        return f"cannot resolve {error.host} ({error.os_error.strerror})"
     number = error.os_error.errno
     if number is None:  # several addresses, each with its own reason
         return f"no connection: {error.os_error}"
@@ -152,7 +152,7 @@ _HUNG_UP = (aiohttp.ServerDisconnectedError, ConnectionResetError, BrokenPipeErr
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:
-    """The error and all that led to it."""
+    """The error and its chain of causes."""
     seen: set[int] = set()
     cause: BaseException | None = error
     while cause is not None and id(cause) not in seen:
@@ -162,7 +162,7 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
 
 
 def check_endpoint(endpoint: str) -> None:
-    """InvalidError where an endpoint is not spoken; whether anybody is there is another question."""
+    """Raises InvalidError for an unsupported endpoint. Does not connect."""
     if endpoint.startswith(EXEC):
         check_endpoint(parts_of(endpoint)[1])
         return
@@ -171,10 +171,7 @@ def check_endpoint(endpoint: str) -> None:
 
 
 def open_route(endpoint: str, access: Access) -> Route:
-    """The way to an endpoint that check_endpoint let through; UnreachableError where there is none.
-
-    Pools belong to the event loop that runs.
-    """
+    """Opens a pool on the running loop for an endpoint that passed `check_endpoint`. Raises UnreachableError."""
     if endpoint.startswith(EXEC):
         container, outer = parts_of(endpoint)
         return Route("http://docker", ExecConnector(container, lambda: open_route(outer, access)))
@@ -190,10 +187,10 @@ def open_route(endpoint: str, access: Access) -> Route:
 
 def _by_context(name: str, access: Access) -> Route:
     if access.docker_config is None:
-        raise UnreachableError(f"docker's contexts are not used here: there is no folder to find {name!r} in")
+        raise UnreachableError(f"cannot use the docker context {name!r}: no Docker config directory is set")
     context = read_context(access.docker_config, name)
     if context.host.startswith("context://"):
-        raise UnreachableError(f"the docker context {name!r} leads to another one, {context.host}")
+        raise UnreachableError(f"the docker context {name!r} points to another context, {context.host}")
     try:
         check_endpoint(context.host)
     except InvalidError as error:
@@ -202,8 +199,7 @@ def _by_context(name: str, access: Access) -> Route:
 
 
 def alive_socket(address: AddrInfoType) -> socket.socket:
-    """A socket that notices within half a minute when the other side has gone without a word: a stream of events is
-    idle for hours, and would wait for ever."""
+    """A socket with TCP keepalive. It detects a dead peer within 30 s; an idle event stream would never notice."""
     family, type_, protocol, *_ = address
     made = socket.socket(family, type_, protocol)
     made.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -229,10 +225,10 @@ def _by_address(endpoint: str, files: TlsFiles | None) -> Route:
     )
 
 
-# --- Which Docker Engine is this host's own, and whether machines may be made on it.
+# --- This host's engine
 
 CONNECT_TIMEOUT_S = 1.0
-"""A socket of the same host takes a connection at once, or nobody listens."""
+"""A local socket accepts a connection immediately if anything is listening."""
 
 
 def own_sockets(state_dir: Path) -> tuple[Path, Path]:
@@ -243,9 +239,9 @@ def own_sockets(state_dir: Path) -> tuple[Path, Path]:
 def find_engine(
     explicit: str, environ: Mapping[str, str], home: Path, state_dir: Path, default_socket: Path = DEFAULT_SOCKET
 ) -> str:
-    """The endpoint of this host's engine, in the order of docker's own client, then skep's own engine.
+    """The endpoint of this host's engine. Searches in the Docker CLI's order, then tries skep's own engine.
 
-    NotFoundError says what was tried and what to do.
+    Raises NotFoundError with the places that were tried.
     """
     chosen = explicit or environ.get("DOCKER_HOST", "") or _context_endpoint(environ, home)
     if chosen:
@@ -262,7 +258,7 @@ def find_engine(
 
 
 def _listens(path: Path) -> bool:
-    """A socket that a dead engine left behind does not count; one that we may not open does, and fails later."""
+    """False for a stale socket. True if permission is denied, so that the first request reports it."""
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(CONNECT_TIMEOUT_S)
         try:
@@ -275,9 +271,9 @@ def _listens(path: Path) -> bool:
 
 
 def _context_endpoint(environ: Mapping[str, str], home: Path) -> str:
-    """The chosen docker context's endpoint; empty for the default context. NotFoundError for one that is broken.
+    """The endpoint of the current docker context; empty for the default. Raises NotFoundError if it is broken.
 
-    A context with TLS files stays one, so that its files are found with it.
+    A context with TLS files is returned as `context://NAME`, so that its files are used.
     """
     folder = docker_folder(environ, home)
     name = environ.get("DOCKER_CONTEXT", "") or _current_context(folder / "config.json")
@@ -287,17 +283,17 @@ def _context_endpoint(environ: Mapping[str, str], home: Path) -> str:
         context = read_context(folder, name)
     except UnreachableError as error:
         raise NotFoundError(
-            f"the docker context {name!r} is chosen: {error}. Choose another (docker context use default) "
+            f"cannot use the current docker context {name!r}: {error}. Choose another (docker context use default) "
             "or set DOCKER_HOST"
         ) from error
     return f"context://{name}" if context.tls else context.host
 
 
 def host_tls(environ: Mapping[str, str], home: Path) -> TlsFiles | None:
-    """The TLS files that the environment gives for DOCKER_HOST, by the rules of docker's client; None for none.
+    """The TLS files for DOCKER_HOST, by the rules of the Docker CLI; None without TLS.
 
-    DOCKER_TLS_VERIFY or DOCKER_TLS with anything in it asks for TLS; the second alone does not look at the engine's
-    certificate. The files lie in DOCKER_CERT_PATH, else in docker's own folder, and may be missing there.
+    A non-empty DOCKER_TLS_VERIFY or DOCKER_TLS enables TLS, but only the first verifies the engine. The files are in
+    DOCKER_CERT_PATH, or else in the CLI's directory, where they are optional.
     """
     verify = bool(environ.get("DOCKER_TLS_VERIFY"))
     if not verify and not environ.get("DOCKER_TLS"):
@@ -316,27 +312,27 @@ def _current_context(config: Path) -> str:
         return ""
     except (OSError, ValueError, AttributeError) as error:
         raise NotFoundError(
-            f"could not read docker's settings in {config}: {error}; mend them or set DOCKER_HOST"
+            f"could not read docker's settings in {config}: {error}; fix the file or set DOCKER_HOST"
         ) from error
 
 
 async def check_for_machines(engine: Engine) -> None:
-    """RefusedError where machines can't be made: they are driven through sockets in folders of this host."""
+    """Raises RefusedError unless the engine can run machines, which need sockets in this host's directories."""
     if not is_local(engine.endpoint):
         raise RefusedError(
-            f"machines can't be made on the remote engine {engine.endpoint}: run skep on that host, "
-            "or unset DOCKER_HOST to use this one's"
+            f"cannot create machines on the remote engine {engine.endpoint}: run skep on that host, "
+            "or unset DOCKER_HOST to use the local engine"
         )
     info = await engine.info()
     if "Docker Desktop" in info.operating_system:
         raise RefusedError(
-            f"machines can't be made on Docker Desktop ({engine.endpoint}): its engine runs in a VM that does not "
+            f"cannot create machines on Docker Desktop ({engine.endpoint}): its engine runs in a VM that does not "
             "share this host's sockets; use a Docker Engine on Linux"
         )
 
 
 def is_local(endpoint: str) -> bool:
-    """Whether an endpoint is on this host: a unix socket, or a loopback address that is no tunnel's."""
+    """Whether an endpoint is a unix socket, or a loopback address without ssh or exec."""
     if endpoint.startswith("unix://"):
         return True
     if not endpoint.startswith(("tcp://", "http://", "https://")):

@@ -1,14 +1,19 @@
-"""Tunnels."""
+"""Reaches engines through ssh or `docker exec`, by running `docker system dial-stdio` on the other side.
+
+aiohttp gets one end of a socket pair, and the tunnel gets the other. A connection is handed over only after the engine
+has answered a ping, so that a failing tunnel reports its own error in time.
+"""
 
 import asyncio
 import contextlib
 import shlex
 import socket
 import tempfile
+from abc import ABC, abstractmethod
 from asyncio.subprocess import Process
 from collections.abc import Callable, Coroutine, Sequence
 from os import SEEK_END
-from typing import IO, TYPE_CHECKING, Any, Protocol
+from typing import IO, TYPE_CHECKING, Any
 
 import aiohttp
 
@@ -27,55 +32,66 @@ if TYPE_CHECKING:
     from skep.docker.routes import Route
 
 
-# --- Engines behind a pipe: something else carries the bytes to `docker system dial-stdio` on the other side.
-#
-# aiohttp gets one end of a socket pair, the carrier the other. A connection is handed over only when the engine has
-# answered on it, so that what the carrier says when it fails is told, and in time.
-
 GREETING_TIMEOUT_S = 9
-"""From the start of the carrier to the first answer of the engine: connecting, logging in, starting docker's client.
-Below the patience of a probe (10 s), so that it is the carrier that says what is wrong."""
+"""Time to connect, log in, start the Docker CLI and get the first response. It is shorter than the probe timeout (10
+s), so that users see the tunnel's error."""
 KEEPALIVE_S = 60.0
 """How long an idle connection is kept: a new one costs a process on the other side."""
+HANDSHAKES_MAX = 8
+"""Connections that are opened at once. Each starts a process; more would only slow them all down."""
+STOP_TIMEOUT_S = 5.0
+"""How long a tunnel may take to stop."""
+STDERR_BYTES = 2000
+"""Only the end of stderr is kept, because the reason comes last."""
 
 _GREETING = b"HEAD /_ping HTTP/1.1\r\nHost: docker\r\n\r\n"
 _HEAD_BYTES_MAX = 64 * 1024
 
 
-class Carrier(Protocol):
-    """Moves bytes between a socket and an engine until either side hangs up."""
+class Tunnel(ABC):
+    """Moves bytes between a socket and an engine until either side disconnects."""
 
+    task: asyncio.Task[None]
+    _stderr = b""
+
+    @abstractmethod
     def terminate(self) -> None:
-        """Make it end, without waiting for that."""
+        """Stops the tunnel without waiting."""
 
+    @abstractmethod
     async def end(self) -> None:
-        """Make it end; returns when it has."""
+        """Stops the tunnel and waits for it."""
 
-    async def last_words(self) -> str:
-        """Its reason for failing, in one line, once it has ended; it is made to."""
+    async def error_output(self) -> str:
+        """Stops the tunnel and returns its stderr as one line."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(1):  # it exits shortly after its socket closes
+                await asyncio.shield(self.task)
+        await self.end()
+        return "; ".join(line.strip() for line in self._stderr.decode(errors="replace").splitlines() if line.strip())
 
 
-class PipedConnector(aiohttp.BaseConnector):
-    """A pool of connections to one engine behind a pipe. `name`: of the carrier, in errors."""
+class TunnelConnector(aiohttp.BaseConnector):
+    """A pool of tunnelled connections to one engine. `name` names the tunnel in errors."""
 
     name = "the pipe"
 
-    def __init__(self, handshakes_max: int) -> None:
-        """`handshakes_max`: connections that may be opened at once."""
+    def __init__(self) -> None:
         super().__init__(limit=0, keepalive_timeout=KEEPALIVE_S)
-        self._handshakes = asyncio.Semaphore(handshakes_max)
+        self._handshakes = asyncio.Semaphore(HANDSHAKES_MAX)
+        self._tunnels: set[Tunnel] = set()
 
-    async def carry(self, theirs: socket.socket) -> Carrier:
-        """Begin to carry what is said on this socket, which is closed when this returns. UnreachableError."""
+    async def open_tunnel(self, theirs: socket.socket) -> Tunnel:
+        """Starts a tunnel on the socket, which the caller closes afterwards. Raises UnreachableError."""
         raise NotImplementedError
 
-    async def end_carriers(self) -> None:
-        """Nothing is left on either side; connections that are open break."""
-        raise NotImplementedError
+    async def end_tunnels(self) -> None:
+        """Stops all tunnels. Open connections break."""
+        await asyncio.gather(*(tunnel.end() for tunnel in tuple(self._tunnels)))
 
-    def unlike_http(self, printed: str) -> str:
-        """What is wrong where something else than an engine answered with this text."""
-        return f"{self.name} answered {printed!r} in place of an engine"
+    def not_http_message(self, printed: str) -> str:
+        """The error message for a response that is not HTTP."""
+        return f"{self.name} printed {printed!r} instead of an HTTP response"
 
     async def _create_connection(
         self, req: "ClientRequest", traces: "list[Trace]", timeout: aiohttp.ClientTimeout
@@ -86,35 +102,37 @@ class PipedConnector(aiohttp.BaseConnector):
         return protocol
 
     async def _dial(self) -> socket.socket:
-        """A socket on which the engine has answered. UnreachableError with the carrier's own words."""
+        """A socket on which the engine has answered. Raises UnreachableError with the tunnel's stderr."""
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
         try:
             with theirs:
-                carrier = await self.carry(theirs)
-            await self._greet(ours, carrier)
+                tunnel = await self.open_tunnel(theirs)
+            self._tunnels.add(tunnel)
+            tunnel.task.add_done_callback(lambda _: self._tunnels.discard(tunnel))
+            await self._greet(ours, tunnel)
         except BaseException:
             ours.close()
             raise
         return ours
 
-    async def _greet(self, ours: socket.socket, carrier: Carrier) -> None:
+    async def _greet(self, ours: socket.socket, tunnel: Tunnel) -> None:
         try:
             async with asyncio.timeout(GREETING_TIMEOUT_S):
                 head = await self._answer(ours)
         except OSError as error:  # and its TimeoutError
-            words = await carrier.last_words()
+            words = await tunnel.error_output()
             late = " in time" if isinstance(error, TimeoutError) else ""
-            raise UnreachableError(f"{self.name} gave no engine{late}: {words or 'it said nothing'}") from error
+            raise UnreachableError(f"{self.name} did not reach the engine{late}: {words or 'no output'}") from error
         except BaseException:
-            carrier.terminate()
+            tunnel.terminate()
             raise
         if not head.startswith(b"HTTP/1."):
-            await carrier.end()
-            raise UnreachableError(self.unlike_http(head[:200].decode(errors="replace").strip()))
+            await tunnel.end()
+            raise UnreachableError(self.not_http_message(head[:200].decode(errors="replace").strip()))
 
     async def _answer(self, ours: socket.socket) -> bytes:
-        """The head of the answer to the greeting; ConnectionError where the other side hung up before its end."""
+        """Pings the engine and returns the response head. Raises ConnectionError if no data arrives."""
         await self._loop.sock_sendall(ours, _GREETING)
         head = b""
         while b"\r\n\r\n" not in head and len(head) < _HEAD_BYTES_MAX:
@@ -126,41 +144,34 @@ class PipedConnector(aiohttp.BaseConnector):
         return head
 
 
-# --- Engines behind another engine: each connection is an exec of `docker system dial-stdio` in a container that runs
-# an engine of its own. It needs no folder, port or key but those of the outer engine.
+# --- docker exec: reaches an engine inside a container, and needs only access to the outer engine
 
 SCHEME = "exec://"
 """`exec://CONTAINER/OUTER`, where OUTER is the endpoint of the engine that has the container."""
 
 COMMAND = ("docker", "system", "dial-stdio")
-HANDSHAKES_MAX = 8
-"""An exec is a process that the outer engine starts; more at once only make each slower."""
-ENDING_S = 5.0
-"""For an exec to end when its input has."""
-STDERR_BYTES = 2000
-"""The tail of what docker's client said: the reason comes last."""
 CHUNK = 64 * 1024
 
-_SILENT = "the engine that has its container does not answer"
+_OUTER_UNREACHABLE = "the container's host engine does not answer"
 
 
 def parts_of(endpoint: str) -> tuple[str, str]:
-    """The container, and the endpoint of its engine. InvalidError where one of them is missing."""
+    """The container and the outer endpoint. Raises InvalidError if either is missing."""
     container, _, outer = endpoint.removeprefix(SCHEME).partition("/")
     if not container or not outer:
-        raise InvalidError([Fault(f"engine {endpoint!r}: want {SCHEME}CONTAINER/ENDPOINT")])
+        raise InvalidError([Fault(f"engine {endpoint!r}: expected {SCHEME}CONTAINER/ENDPOINT")])
     return container, outer
 
 
-class _ExecTunnel:
+class _ExecTunnel(Tunnel):
     """One exec, and the tasks that move its bytes."""
 
     def __init__(self, stream: "Stream", theirs: socket.socket) -> None:
-        self._stream, self._socket, self._said = stream, theirs, b""
-        self.over = asyncio.create_task(self._carry())
+        self._stream, self._socket = stream, theirs
+        self.task = asyncio.create_task(self._relay())
 
-    async def _carry(self) -> None:
-        """Until either side hangs up. Whatever breaks it breaks the connection, whose user hears of it."""
+    async def _relay(self) -> None:
+        """Runs until either side disconnects. Errors reach the caller as a broken connection."""
         ways = [asyncio.create_task(self._inwards()), asyncio.create_task(self._outwards())]
         try:
             await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
@@ -181,39 +192,31 @@ class _ExecTunnel:
         loop = asyncio.get_running_loop()
         while (message := await self._stream.read_out()) is not None:
             if message.stream == 2:
-                self._said = (self._said + message.data)[-STDERR_BYTES:]
+                self._stderr = (self._stderr + message.data)[-STDERR_BYTES:]
             else:
                 await loop.sock_sendall(self._socket, message.data)
 
-    async def last_words(self) -> str:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(1):  # its end comes a moment after its last byte
-                await asyncio.shield(self.over)
-        await self.end()
-        return "; ".join(line.strip() for line in self._said.decode(errors="replace").splitlines() if line.strip())
-
     async def end(self) -> None:
         self.terminate()
-        await asyncio.wait([self.over], timeout=ENDING_S)
+        await asyncio.wait([self.task], timeout=STOP_TIMEOUT_S)
 
     def terminate(self) -> None:
-        self.over.cancel()
+        self.task.cancel()
 
 
-class ExecConnector(PipedConnector):
+class ExecConnector(TunnelConnector):
     """A pool of connections to the engine in one container."""
 
-    name = "docker's client in the container"
+    name = "the Docker CLI in the container"
 
     def __init__(self, container: str, outer: "Callable[[], Route]") -> None:
-        """`outer`: opens the way to the engine that has the container, once it is needed."""
-        super().__init__(HANDSHAKES_MAX)
+        """`outer` opens the route to the container's host engine on first use."""
+        super().__init__()
         self._container, self._open = container, outer
         self._outer: tuple[Route, aiodocker.Docker] | None = None
-        self._tunnels: set[_ExecTunnel] = set()
 
-    async def end_carriers(self) -> None:
-        await asyncio.gather(*(tunnel.end() for tunnel in tuple(self._tunnels)))
+    async def end_tunnels(self) -> None:
+        await super().end_tunnels()
         if self._outer is not None:
             route, docker = self._outer
             self._outer = None
@@ -221,17 +224,14 @@ class ExecConnector(PipedConnector):
             await docker.session.close()
             await route.close()
 
-    async def carry(self, theirs: socket.socket) -> _ExecTunnel:
-        """The socket is copied: the exec has no process on this side that would hold it."""
-        stream = await self._told(self._begun())
+    async def open_tunnel(self, theirs: socket.socket) -> _ExecTunnel:
+        """Duplicates the socket, because no local child process keeps it open."""
+        stream = await self._translated(self._start_exec())
         copy = theirs.dup()
         copy.setblocking(False)
-        tunnel = _ExecTunnel(stream, copy)
-        self._tunnels.add(tunnel)
-        tunnel.over.add_done_callback(lambda _: self._tunnels.discard(tunnel))
-        return tunnel
+        return _ExecTunnel(stream, copy)
 
-    async def _begun(self) -> "Stream":
+    async def _start_exec(self) -> "Stream":
         if self._outer is None:
             route = self._open()
             session = aiohttp.ClientSession(
@@ -244,37 +244,35 @@ class ExecConnector(PipedConnector):
         await started._init()
         return started
 
-    async def _told(self, begun: "Coroutine[Any, Any, Stream]") -> "Stream":
-        """UnreachableError with the outer engine's reason."""
+    async def _translated(self, starting: "Coroutine[Any, Any, Stream]") -> "Stream":
+        """Converts a failure of the outer engine to UnreachableError."""
         try:
             async with asyncio.timeout(GREETING_TIMEOUT_S):
-                return await begun
+                return await starting
         except aiodocker.DockerError as error:
             if error.status == 900:  # aiodocker's own number for "no connection"
-                raise UnreachableError(f"{_SILENT}: {error.__context__ or error.message}") from error
-            raise UnreachableError(f"its container can't be entered: {error.message}") from error
+                raise UnreachableError(f"{_OUTER_UNREACHABLE}: {error.__context__ or error.message}") from error
+            raise UnreachableError(f"cannot exec into the container: {error.message}") from error
         except TimeoutError as error:
-            raise UnreachableError(f"{_SILENT} in time") from error
+            raise UnreachableError(f"{_OUTER_UNREACHABLE} in time") from error
         except UnreachableError:
             raise
         except (aiohttp.ClientError, OSError) as error:
-            raise UnreachableError(f"{_SILENT}: {error}") from error
+            raise UnreachableError(f"{_OUTER_UNREACHABLE}: {error}") from error
 
 
-# --- Engines behind ssh: each connection is an ssh process that runs `docker system dial-stdio` on the other side.
-#
-# The process has one end of a socket pair as its input and output (docker_piped.py).
+# --- ssh: one process per connection, with the socket as its stdin and stdout
 
 CONNECT_TIMEOUT_S = 6
-"""For ssh to connect: below the patience of a probe (10 s), so that it is ssh that says what is wrong."""
+"""Shorter than the probe timeout (10 s), so that users see ssh's error."""
 ALIVE_INTERVAL_S = 10
-"""A link that fell silent is noticed after three of them; a stream of events may be idle for ever."""
+"""Keepalive interval. A dead link is detected after three, even on an idle event stream."""
 
 
 def ssh_arguments(target: SshTarget) -> list[str]:
-    """What ssh is called with: it never asks, and docker's client on the other side joins its pipes to the engine.
+    """Arguments for a non-interactive ssh that runs `docker system dial-stdio`.
 
-    It may share a connection that is there already and never starts one to be shared, which would outlive it.
+    ssh may reuse an existing master connection. It never starts one, because that would outlive the tunnel.
     """
     options = {
         "BatchMode": "yes",
@@ -289,38 +287,30 @@ def ssh_arguments(target: SshTarget) -> list[str]:
     return [*named, "-T", *login, "--", target.host, f"docker {engine}system dial-stdio"]
 
 
-class _SshTunnel:
-    """One ssh process, and the file that it says its reasons in.
+class _SshTunnel(Tunnel):
+    """One ssh process.
 
-    A file and no pipe: a child of ssh that lives on (a proxy command) holds a pipe open, and whoever waits for its end.
+    Its stderr is a file: a surviving child, such as a proxy command, would keep a pipe open and block the reader.
     """
 
     def __init__(self, process: Process, stderr: IO[bytes]) -> None:
-        self._process, self._said = process, ""
-        self.over = asyncio.create_task(self._wait(stderr))
+        self._process = process
+        self.task = asyncio.create_task(self._wait(stderr))
 
     async def _wait(self, stderr: IO[bytes]) -> None:
         with stderr:
             await self._process.wait()
             stderr.seek(max(0, stderr.seek(0, SEEK_END) - STDERR_BYTES))
-            self._said = stderr.read().decode(errors="replace").replace("\r", "")
-
-    async def last_words(self) -> str:
-        """What it said, once it has ended; it is made to."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(1):  # its end comes a moment after the socket's
-                await asyncio.shield(self.over)
-        await self.end()
-        return "; ".join(line.strip() for line in self._said.splitlines() if line.strip())
+            self._stderr = stderr.read().replace(b"\r", b"")
 
     async def end(self) -> None:
         self.terminate()
         try:
-            async with asyncio.timeout(ENDING_S):
-                await asyncio.shield(self.over)
+            async with asyncio.timeout(STOP_TIMEOUT_S):
+                await asyncio.shield(self.task)
         except TimeoutError:
             self._process.kill()
-            await self.over
+            await self.task
 
     def terminate(self) -> None:
         if self._process.returncode is None:
@@ -328,25 +318,21 @@ class _SshTunnel:
                 self._process.terminate()
 
 
-class SshConnector(PipedConnector):
+class SshConnector(TunnelConnector):
     """A pool of connections to one engine behind ssh."""
 
     name = "ssh"
 
     def __init__(self, target: SshTarget, command: Sequence[str] = ("ssh",)) -> None:
-        """`command` is OpenSSH's client, with options of its own where there are any."""
-        super().__init__(HANDSHAKES_MAX)
+        """`command` is the OpenSSH client with any extra options."""
+        super().__init__()
         self._command = (*command, *ssh_arguments(target))
-        self._tunnels: set[_SshTunnel] = set()
 
-    async def end_carriers(self) -> None:
-        await asyncio.gather(*(tunnel.end() for tunnel in tuple(self._tunnels)))
+    def not_http_message(self, printed: str) -> str:
+        return f"the remote shell printed {printed!r} before docker responded: keep non-interactive logins silent"
 
-    def unlike_http(self, printed: str) -> str:
-        return f"the shell over there printed {printed!r} before docker could answer: keep it silent for commands"
-
-    async def carry(self, theirs: socket.socket) -> _SshTunnel:
-        """In a session of its own: a Ctrl-C in our terminal is for us to handle."""
+    async def open_tunnel(self, theirs: socket.socket) -> _SshTunnel:
+        """Starts ssh in a new session, so that Ctrl-C in the terminal reaches only skep."""
         stderr = tempfile.TemporaryFile()  # noqa: SIM115 - it lives as long as the tunnel
         try:
             process = await asyncio.create_subprocess_exec(
@@ -359,10 +345,7 @@ class SshConnector(PipedConnector):
         except BaseException as error:
             stderr.close()
             if isinstance(error, OSError):
-                words = f"can't run {self._command[0]}: {error.strerror}: install OpenSSH's client"
+                words = f"can't run {self._command[0]}: {error.strerror}: install the OpenSSH client"
                 raise UnreachableError(words) from error
             raise
-        tunnel = _SshTunnel(process, stderr)
-        self._tunnels.add(tunnel)
-        tunnel.over.add_done_callback(lambda _: self._tunnels.discard(tunnel))
-        return tunnel
+        return _SshTunnel(process, stderr)
