@@ -128,7 +128,7 @@ def test_without_an_engine_it_serves_the_clusters_of_the_settings(tmp_path: Path
         assert (cluster["name"], cluster["kind"], cluster["engines"][0]["state"]) == ("lab", "unknown", "silent")
     assert server.process.stdout
     log = server.process.stdout.read()
-    assert ("lab" in log, "no machines can be made" in log) == (True, False)
+    assert ("lab" in log, "cannot create machines" in log) == (True, False)
 
 
 @pytest.mark.parametrize("plugin", ["instance-file", "instance-simulator"])
@@ -146,7 +146,7 @@ def test_plugins_with_a_socket_are_found_beside_those_that_are_built_in(tmp_path
     with served(tmp_path, "--cluster", "lab=tcp://127.0.0.1:1") as server:
         code, said = server.run("apply", "-f", "-", document=group("elsewhere", 2))
         assert code == 1
-        assert "Properties.Instance.Plugin: Plugin not found: elsewhere; built in are flavor-combo, " in said
+        assert "Properties.Instance.Plugin: Plugin not found: elsewhere; built-in plugins: flavor-combo, " in said
         words = [SKEP.with_name("infrakit-instance-file"), "--name", "elsewhere", "--dir", machines]
         program = subprocess.Popen(words, env=server.environ, stderr=subprocess.DEVNULL)
         try:

@@ -50,7 +50,7 @@ async def test_text_comes_from_files_and_from_web_servers(tmp_path: Path) -> Non
 @pytest.mark.parametrize(
     ("code", "error", "says"),
     [
-        (404, NotFoundError, "it is not there"),
+        (404, NotFoundError, "not found"),
         (410, NotFoundError, "HTTP 410"),
         (403, RejectedError, "HTTP 403"),
         (500, UnavailableError, "HTTP 500"),
@@ -69,14 +69,14 @@ async def test_an_answer_without_the_text_says_what_to_do(code: int, error: type
     ("url", "error", "says"),
     [
         ("file:///does/not/exist", NotFoundError, "No such file"),
-        ("file:///dev/zero", InvalidError, "is no file"),
-        ("file://elsewhere/etc/x", InvalidError, "want file:///PATH"),
-        ("file:relative", InvalidError, "want file:///PATH"),
-        ("ftp://127.0.0.1/x", InvalidError, "want file:///PATH, http://"),
-        ("", InvalidError, "want file:///PATH, http://"),
+        ("file:///dev/zero", InvalidError, "is not a regular file"),
+        ("file://elsewhere/etc/x", InvalidError, "expected file:///PATH"),
+        ("file:relative", InvalidError, "expected file:///PATH"),
+        ("ftp://127.0.0.1/x", InvalidError, "expected file:///PATH, http://"),
+        ("", InvalidError, "expected file:///PATH, http://"),
         ("http://", InvalidError, "InvalidU"),
-        ("http://[::1/x", InvalidError, "leads nowhere: Invalid IPv6 URL"),
-        ("file:///tmp/%00", InvalidError, "leads nowhere: embedded null byte"),
+        ("http://[::1/x", InvalidError, "is not a valid URL: Invalid IPv6 URL"),
+        ("file:///tmp/%00", InvalidError, "is not a valid URL: embedded null byte"),
         ("http://127.0.0.1:1/x", UnavailableError, "http://127.0.0.1:1/x"),
     ],
 )
@@ -91,7 +91,7 @@ async def test_what_is_too_long_or_no_text_is_refused(tmp_path: Path) -> None:
     binary.write_bytes(b"\xff\xfe")
     with pytest.raises(InvalidError, match="more than 100 bytes"):
         await UrlFetch(bytes_max=100).text(long.as_uri())
-    with pytest.raises(InvalidError, match="no text in UTF-8"):
+    with pytest.raises(InvalidError, match="not UTF-8 text"):
         await UrlFetch().text(binary.as_uri())
 
 

@@ -145,7 +145,7 @@ BAD = ["", "10.0.0.256", "10.0.0.1:2376", "https://a", "fe80::1%eth0", "a b", "-
 
 @pytest.mark.parametrize("address", [*BAD, "a" * 64, ".".join(["a" * 60] * 5)])
 def test_what_is_no_address_is_refused(address: str) -> None:
-    with pytest.raises(InvalidError, match="is neither a host's name nor an IP address"):
+    with pytest.raises(InvalidError, match="is neither a host name nor an IP address"):
         wanted("node", SERVER, addresses=(address,))
 
 

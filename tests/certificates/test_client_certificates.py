@@ -26,7 +26,7 @@ def test_one_for_servers_alone_is_refused_with_what_it_lacks_and_how_to_make_ano
     with pytest.raises(RefusedError) as caught:
         check_for_clients("lab", path)
     told = str(caught.value)
-    assert told.startswith(f"cluster lab: the certificate {path} is for servers alone")
+    assert told.startswith(f"cluster lab: the certificate {path} is for servers only")
     assert "lacks clientAuth" in told
     assert "`skep certs server NAME --also-client`" in told
 

@@ -71,14 +71,14 @@ def test_nothing_that_is_there_is_overwritten_unless_told(folder: CertificateFol
     (folder.path / "file").write_text("notes")
     before = content(folder.path)
     for act, told in (
-        (lambda: folder.make_ca(NOW_S, 3650), "ca-key.pem; --force makes a new CA in its place"),
-        (lambda: client(folder), "is there already: `skep certs renew ann` renews it, --force replaces it"),
-        (lambda: client(folder, "taken"), "is there already"),
-        (lambda: client(folder, "file"), "is there already"),
+        (lambda: folder.make_ca(NOW_S, 3650), "ca-key.pem. Use --force to replace it"),
+        (lambda: client(folder), "already exists: `skep certs renew ann` renews it, --force replaces it"),
+        (lambda: client(folder, "taken"), "already exists"),
+        (lambda: client(folder, "file"), "already exists"),
     ):
         with pytest.raises(RefusedError, match=told):
             act()
-    with pytest.raises(InvalidError, match="file: is there already, and no folder"):
+    with pytest.raises(InvalidError, match="file: already exists and is not a directory"):
         folder.make("file", wanted("file", CLIENT), NOW_S, 365, force=True)
     assert content(folder.path) == before
     assert folder.make("ann", wanted("ann", CLIENT, "viewer"), NOW_S, 365, force=True).role == "viewer"
@@ -110,9 +110,9 @@ def test_a_name_that_no_folder_can_have_is_refused(folder: CertificateFolder, na
     """And of the CA, which has one, what is done instead is told."""
     before = content(folder.path)
     client(folder, "x")
-    with pytest.raises(SkepError, match="a CA is not renewed" if name == "ca" else "can't be a name"):
+    with pytest.raises(SkepError, match="a CA cannot be renewed" if name == "ca" else "is not a valid name"):
         folder.renew([name], NOW_S)
-    with pytest.raises(InvalidError, match="can't be a name"):
+    with pytest.raises(InvalidError, match="is not a valid name"):
         folder.make(name, wanted("ann", CLIENT), NOW_S, 365)
     assert content(folder.path).keys() - before.keys() == {"x/ca.pem", "x/cert.pem", "x/key.pem"}
 
@@ -124,7 +124,7 @@ def test_of_two_that_make_the_same_at_once_one_is_refused(folder: CertificateFol
         try:
             ends.append(client(folder).serial)
         except RefusedError as error:
-            ends.append("refused" if "is there already" in str(error) else str(error))
+            ends.append("refused" if "already exists" in str(error) else str(error))
 
     threads = [threading.Thread(target=make) for _ in range(8)]
     for thread in threads:
@@ -176,10 +176,10 @@ def test_if_one_can_not_be_renewed_none_is(folder: CertificateFolder) -> None:
         folder.renew(["ann", "eve", "nobody", "../x"], NOW_S)
     told = [str(fault) for fault in caught.value.faults]
     assert [text.split(": ")[-1][:30] for text in told[:2]] == [
-        "holds no certificate in PEM, o",
+        "contains no valid PEM certific",
         "ann, eve",
     ]
-    assert "can't be a name" in told[2]
+    assert "is not a valid name" in told[2]
     assert content(folder.path) == before
 
 
@@ -187,7 +187,7 @@ def test_a_renewal_after_one_that_was_cut_short_mends_it(folder: CertificateFold
     ann, eve = client(folder, "ann", "viewer"), client(folder, "eve")
     (Path(ann.path) / "key.pem").write_bytes((Path(eve.path) / "key.pem").read_bytes())
     found = folder.listed(NOW_S)[1]
-    assert (found.state, found.fault) == ("broken", f"{ann.path}/key.pem is not its key: renew it")
+    assert (found.state, found.fault) == ("broken", f"{ann.path}/key.pem does not match the certificate: renew it")
     assert (folder.renew(["ann"], NOW_S)[0].state, folder.listed(NOW_S)[1].role) == ("valid", "viewer")
 
 
@@ -211,7 +211,7 @@ def test_states_over_time(folder: CertificateFolder, days: int, state: str) -> N
 
 
 @pytest.mark.parametrize(
-    ("days", "after", "told"), [(365, 334, ""), (365, 336, "ends soon"), (9, 5, ""), (9, 7, "ends soon")]
+    ("days", "after", "told"), [(365, 334, ""), (365, 336, "expires soon"), (9, 5, ""), (9, 7, "expires soon")]
 )
 def test_what_ends_soon_is_told_but_not_of_what_was_made_for_a_few_days(
     folder: CertificateFolder, days: int, after: int, told: str
@@ -227,9 +227,9 @@ def test_a_ca_that_expired_or_ends_too_soon_signs_nothing(tmp_path: Path) -> Non
     client_days = lambda now_s, days: folder.make("ann", wanted("ann", CLIENT), now_s, days)  # noqa: E731
     for now_s, days, told in (
         (NOW_S + 100 * DAY_S, 1, "the CA expired on"),
-        (NOW_S + 60 * DAY_S, 41, "sooner than a certificate of 41 days: take --days 40, or make a new CA"),
-        (NOW_S + 99.5 * DAY_S, 1, "sooner than a certificate of 1 days: make a new CA"),
-        (NOW_S - 2 * DAY_S, 1, "is the clock of this host right?"),
+        (NOW_S + 60 * DAY_S, 41, "in less than 41 days: use --days 40, or create a new CA"),
+        (NOW_S + 99.5 * DAY_S, 1, "in less than 1 days: create a new CA"),
+        (NOW_S - 2 * DAY_S, 1, "check this host's clock"),
     ):
         with pytest.raises(RefusedError, match=told):
             client_days(now_s, days)
@@ -243,7 +243,7 @@ def test_a_ca_that_expired_or_ends_too_soon_signs_nothing(tmp_path: Path) -> Non
 def test_without_a_ca_it_is_told_how_to_make_one(tmp_path: Path) -> None:
     folder = CertificateFolder(tmp_path / "nowhere")
     for act in (lambda: client(folder), lambda: folder.renew([], NOW_S)):
-        with pytest.raises(NotFoundError, match=r"there is no CA in .*nowhere: make one with `skep certs ca`"):
+        with pytest.raises(NotFoundError, match=r"there is no CA in .*nowhere: create one with `skep certs ca`"):
             act()
     assert folder.listed(NOW_S) == []
     assert not folder.path.exists()
@@ -270,12 +270,12 @@ def _of_diffie_hellman(folder: CertificateFolder) -> None:
 
 
 FAULTS = {
-    "ca-key.pem: has a passphrase, which nobody is there to type: take it off with `openssl pkey`": _encrypted,
+    "ca-key.pem: has a passphrase: remove it with `openssl pkey`": _encrypted,
     "ca-key.pem: is not the key of .*/ca.pem": _of_another,
-    "ca.pem: is no CA": _no_ca,
-    "ca-key.pem: is of a kind that is not used for TLS": _of_diffie_hellman,
-    "ca-key.pem: holds no key in PEM, or a broken one": lambda folder: (folder.path / "ca-key.pem").write_text("x"),
-    "ca.pem: holds no certificate in PEM, or a broken one": lambda folder: (folder.path / "ca.pem").write_text(
+    "ca.pem: is not a CA": _no_ca,
+    "ca-key.pem: has an unsupported key type": _of_diffie_hellman,
+    "ca-key.pem: contains no valid PEM key": lambda folder: (folder.path / "ca-key.pem").write_text("x"),
+    "ca.pem: contains no valid PEM certificate": lambda folder: (folder.path / "ca.pem").write_text(
         "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
     ),
     "ca-key.pem: can't be read: No such file or directory": lambda folder: (folder.path / "ca-key.pem").unlink(),
@@ -301,7 +301,7 @@ def test_a_ca_that_can_not_sign_is_told_with_its_file_and_nothing_changes(folder
 
 def test_a_ca_that_may_not_sign_certificates(tmp_path: Path) -> None:
     folder = by_openssl(tmp_path / "ca", *KEYS["RSA"], "-addext", "keyUsage=critical,digitalSignature")
-    with pytest.raises(InvalidError, match=r"ca\.pem: may not sign certificates: its key usage lacks it"):
+    with pytest.raises(InvalidError, match=r"ca\.pem: may not sign certificates: its key usage lacks keyCertSign"):
         client(folder)
 
 

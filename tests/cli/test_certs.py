@@ -95,14 +95,12 @@ def test_what_is_there_stays(folder: Path) -> None:
     skep(folder, "client", "ann")
     before = content(folder)
     assert skep(folder, "ca").err == (
-        f"skep: there already: {folder}/ca.pem, {folder}/ca-key.pem; --force makes a new CA in its place, and then all "
-        "certificates have to be renewed\n"
+        f"skep: a CA already exists: {folder}/ca.pem, {folder}/ca-key.pem. Use --force to replace it, "
+        "then run `skep certs renew`\n"
     )
     again = skep(folder, "client", "ann", "--role", "viewer")
     assert (again.code, again.out) == (1, "")
-    assert again.err == (
-        f"skep: {folder}/ann is there already: `skep certs renew ann` renews it, --force replaces it\n"
-    )
+    assert again.err == (f"skep: {folder}/ann already exists: `skep certs renew ann` renews it, --force replaces it\n")
     assert content(folder) == before
     assert skep(folder, "client", "ann", "--role", "viewer", "--force").code == 0
     assert content(folder).keys() == before.keys()
@@ -115,8 +113,7 @@ def test_whoever_wants_to_renew_the_ca_is_told_what_makes_a_new_one(folder: Path
     told = skep(folder, "renew", "ann", "ca")
     assert (told.code, told.out) == (1, "")
     assert told.err == (
-        "skep: a CA is not renewed: `skep certs ca --force` makes a new one in its place, and then `skep certs renew` "
-        "renews all that the old one signed\n"
+        "skep: a CA cannot be renewed: replace it with `skep certs ca --force`, then run `skep certs renew`\n"
     )
     assert content(folder) == before
 
@@ -124,15 +121,15 @@ def test_whoever_wants_to_renew_the_ca_is_told_what_makes_a_new_one(folder: Path
 @pytest.mark.parametrize(
     ("words", "told"),
     [
-        (["client", "ann"], "there is no CA in {folder}: make one with `skep certs ca`, or name its --dir"),
-        (["renew"], "there is no CA in {folder}: make one with `skep certs ca`, or name its --dir"),
-        (["server", "a b"], "'a b' is no host's name: give the server's name or address with --address"),
-        (["server", "a", "--address", "b:1"], "'b:1' is neither a host's name nor an IP address"),
-        (["client", "../x"], "'../x' can't be a name"),
-        (["client", "a" * 65], "'" + "a" * 65 + "' can't be a name"),
-        (["server", "é" * 40, "--address", "b"], "'" + "é" * 40 + "' can't be a name"),
-        (["client", ""], "'' can't be a name"),
-        (["client", "\udcff"], "'\\udcff' can't be a name"),
+        (["client", "ann"], "there is no CA in {folder}: create one with `skep certs ca`, or set --dir"),
+        (["renew"], "there is no CA in {folder}: create one with `skep certs ca`, or set --dir"),
+        (["server", "a b"], "'a b' is not a host name: give the server's name or address with --address"),
+        (["server", "a", "--address", "b:1"], "'b:1' is neither a host name nor an IP address"),
+        (["client", "../x"], "'../x' is not a valid name"),
+        (["client", "a" * 65], "'" + "a" * 65 + "' is not a valid name"),
+        (["server", "é" * 40, "--address", "b"], "'" + "é" * 40 + "' is not a valid name"),
+        (["client", ""], "'' is not a valid name"),
+        (["client", "\udcff"], "'\\udcff' is not a valid name"),
     ],
 )
 def test_a_failure_is_a_sentence(folder: Path, words: list[str], told: str) -> None:
@@ -170,7 +167,7 @@ def test_what_has_expired_or_is_of_no_use_is_told_too(folder: Path) -> None:
     assert checked.out == listed.out
     assert [line.split()[-1] for line in listed.out.splitlines()[1:2]] == ["-"]
     lines = checked.err.splitlines()
-    assert lines[0] == (f"skep: odd can't be used: {folder}/odd/key.pem: holds no key in PEM, or a broken one")
+    assert lines[0] == (f"skep: odd can't be used: {folder}/odd/key.pem: contains no valid PEM key")
     assert re.fullmatch(r"old expired on \d{4}-\d\d-\d\d", lines[1])
     assert skep(folder, "renew", "old").code == 0
     assert skep(folder, "ls", "--check", "0").err.splitlines() == lines[:1]

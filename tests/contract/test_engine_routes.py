@@ -87,7 +87,7 @@ async def said(endpoint: str, access: Access) -> str:
             await engine.info()
     finally:
         await engine.close()
-    return str(caught.value).removeprefix(f"could not read its state on {endpoint}: ")
+    return str(caught.value).removeprefix(f"could not read the engine info on {endpoint}: ")
 
 
 async def test_over_tcp(host_engine: HostEngine) -> None:
@@ -141,22 +141,22 @@ def _foreign(tls: Tls) -> TlsFiles:
     ("files", "told"),
     [
         (lambda tls: TlsFiles(str(tls.theirs.ca)), "its certificate is not signed by"),
-        (lambda tls: TlsFiles(str(tls.ours.ca)), "want a client certificate"),
+        (lambda tls: TlsFiles(str(tls.ours.ca)), "require a client certificate"),
         (_foreign, "client certificate"),
-        (lambda tls: None, "it speaks TLS there: write https:// or give its TLS files"),
+        (lambda tls: None, "this port uses TLS: use https://, provide the TLS files"),
     ],
 )
 async def test_what_a_real_engine_refuses(tls: Tls, files: Callable[[Tls], TlsFiles | None], told: str) -> None:
     given = files(tls)
     assert told in (await said(tls.endpoint, Access({tls.endpoint: given} if given else {}))).replace(
-        "wants a", "want a"
+        "requires a", "require a"
     )
 
 
 async def test_tls_spoken_to_a_real_engines_plain_port(host_engine: HostEngine, tls: Tls) -> None:
     async with plain(host_engine.endpoint.removeprefix("unix://")) as port:
         endpoint = f"tcp://127.0.0.1:{port}"
-        assert "it speaks plain HTTP there" in await said(endpoint, Access({endpoint: tls.files}))
+        assert "this port uses plain HTTP" in await said(endpoint, Access({endpoint: tls.files}))
 
 
 # --- ssh -----------------------------------------------------------------------------------------------------------

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.docker.connection import Lane, Request, Wire
+from skep.docker.connection import Connection, Lane, Request
 from skep.docker.engine import DockerEngine
 from skep.docker.routes import alive_socket
 from skep.model.errors import UnavailableError
@@ -25,9 +25,9 @@ async def test_an_engine_that_is_not_there_is_unavailable_and_named(tmp_path: Pa
     ("endpoint", "told"),
     [
         ("unix:///nowhere/x.sock", "there is no such socket"),
-        ("tcp://127.0.0.1:1", "nobody listens there"),
-        ("https://127.0.0.1:1", "nobody listens there"),
-        ("tcp://no-such-host.invalid:2375", "the name no-such-host.invalid is not known ("),
+        ("tcp://127.0.0.1:1", "connection refused"),
+        ("https://127.0.0.1:1", "connection refused"),
+        ("tcp://no-such-host.invalid:2375", "cannot resolve no-such-host.invalid ("),
     ],
 )
 async def test_why_there_is_no_connection_is_said_in_a_few_words(endpoint: str, told: str) -> None:
@@ -56,10 +56,10 @@ async def test_an_answer_that_does_not_come_ends_in_time(tmp_path: Path) -> None
         await over.wait()
 
     async with serving(tmp_path / "s", say_nothing) as endpoint:
-        wire = Wire(endpoint)
+        wire = Connection(endpoint)
         with pytest.raises(UnavailableError, match=r"could not wait on .*: no answer in time"):
             await wire.act("wait", "POST", "x", timeout_s=0.05)
-        with pytest.raises(UnavailableError, match=r"could not follow on .*: nothing was heard of it for 0.05 s"):
+        with pytest.raises(UnavailableError, match=r"could not follow on .*: the connection was idle for 0.05 s"):
             async with wire.stream(Request("follow", "GET", "events"), silence_s=0.05):
                 pass
         over.set()
@@ -72,7 +72,7 @@ async def test_an_answer_that_makes_no_sense_is_unavailable(tmp_path: Path) -> N
 
     async with serving(tmp_path / "s", nonsense) as endpoint:
         engine = DockerEngine(endpoint)
-        with pytest.raises(UnavailableError, match="makes no sense"):
+        with pytest.raises(UnavailableError, match="invalid response"):
             await engine.nodes()
         await engine.close()
 
@@ -128,7 +128,7 @@ async def test_stops_wait_in_a_lane_of_their_own(tmp_path: Path) -> None:
         await say(writer, b"")
 
     async with serving(tmp_path / "s", slow_stop) as endpoint:
-        wire = Wire(endpoint, parallel=1)
+        wire = Connection(endpoint, parallel=1)
         stops = [asyncio.create_task(wire.act("stop", "POST", "c/stop", lane=Lane.WAIT)) for _ in range(4)]
         async with asyncio.timeout(60):
             await wire.act("start", "POST", "c/start")

@@ -70,14 +70,14 @@ async def test_a_context_that_can_t_be_used_is_told(tmp_path: Path) -> None:
     for meta in (tmp_path / "contexts" / "meta").glob("*/meta.json"):
         if '"broken"' in meta.read_text():
             meta.write_text("{")
-    assert (await said(tmp_path, "none")).startswith("docker knows no context 'none' (")
+    assert (await said(tmp_path, "none")).startswith("docker context 'none' not found (")
     assert "can't be used: engine 'npipe:////./pipe/docker_engine': want unix:///PATH" in await said(
         tmp_path, "windows"
     )
-    assert "leads to another one" in await said(tmp_path, "round")
-    assert (await said(tmp_path, "empty")).endswith("it names no host")
+    assert "points to another context" in await said(tmp_path, "round")
+    assert (await said(tmp_path, "empty")).endswith("Host is missing")
     assert "has no readable endpoint in" in await said(tmp_path, "broken")
-    assert "are not used here" in await said(None, "x")
+    assert "no Docker config directory is set" in await said(None, "x")
 
 
 class Closed(PosixPath):

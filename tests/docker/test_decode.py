@@ -103,7 +103,7 @@ def test_a_classic_swarm_manager_is_spoken_to_as_it_speaks() -> None:
 @pytest.mark.parametrize(
     ("answer", "told"),
     [
-        (VersionAnswer("1.40", "19.03.15"), r"speaks API 1\.40.*upgrade it"),
+        (VersionAnswer("1.40", "19.03.15"), r"supports API 1\.40.*upgrade it"),
         (VersionAnswer("1.60", "31.0.0", "1.46"), r"below 1\.46.*1\.45 at most: upgrade skep"),
     ],
 )

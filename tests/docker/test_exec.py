@@ -132,10 +132,10 @@ async def test_an_exec_ends_when_its_stream_is_closed(outer: Outer) -> None:
 @pytest.mark.parametrize(
     ("container", "told"),
     [
-        ("stopped", "its container can't be entered: Container stopped is not running"),
-        ("gone", "its container can't be entered: No such container: gone"),
-        ("bare", 'docker\'s client in the container gave no engine: exec: "docker": executable file not found'),
-        ("mute", "docker's client in the container gave no engine: it said nothing"),
+        ("stopped", "cannot exec into the container: Container stopped is not running"),
+        ("gone", "cannot exec into the container: No such container: gone"),
+        ("bare", 'the Docker CLI in the container did not reach the engine: exec: "docker": executable file not found'),
+        ("mute", "the Docker CLI in the container did not reach the engine: no output"),
     ],
 )
 async def test_the_reason_of_a_failure_is_the_error(outer: Outer, container: str, told: str) -> None:
@@ -148,7 +148,7 @@ async def test_the_reason_of_a_failure_is_the_error(outer: Outer, container: str
 
 async def test_a_silent_outer_engine_is_told(tmp_path: Path) -> None:
     engine = DockerEngine(f"exec://a/unix://{tmp_path}/none")
-    with pytest.raises(UnavailableError, match="the engine that has its container does not answer"):
+    with pytest.raises(UnavailableError, match="the container's host engine does not answer"):
         await engine.containers({})
     await engine.close()
 

@@ -50,7 +50,7 @@ def test_a_context_by_environment(tmp_path: Path) -> None:
 
 
 def test_a_broken_context_is_named(tmp_path: Path) -> None:
-    with pytest.raises(NotFoundError, match="'gone' is chosen: docker knows no context 'gone'"):
+    with pytest.raises(NotFoundError, match="current docker context 'gone': docker context 'gone' not found"):
         find(tmp_path, DOCKER_CONTEXT="gone")
 
 

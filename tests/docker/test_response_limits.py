@@ -105,7 +105,7 @@ async def test_an_engine_leads_nobody_elsewhere(tmp_path: Path, status: str) -> 
 
     async with serving(tmp_path / "s", answer) as endpoint:
         engine = DockerEngine(endpoint)
-        with pytest.raises(SkepError, match="a redirection, which no Docker Engine answers with"):
+        with pytest.raises(SkepError, match="unexpected redirect"):
             await engine.info()
         await engine.close()
     assert asked == ["/v1.41/info"]
@@ -117,6 +117,6 @@ async def test_brackets_without_end_are_no_answer(tmp_path: Path) -> None:
 
     async with serving(tmp_path / "s", answer) as endpoint:
         engine = DockerEngine(endpoint)
-        with pytest.raises(UnavailableError, match="makes no sense"):
+        with pytest.raises(UnavailableError, match="invalid response"):
             await engine.containers({})
         await engine.close()

@@ -5,7 +5,7 @@ from typing import Any, cast
 import pytest
 from msgspec import convert
 
-from skep.docker.connection import Wire
+from skep.docker.connection import Connection
 from skep.docker.decode_swarm import ServiceAnswer
 from skep.docker.engine import ServiceCalls
 from skep.docker.registry_auth import Credentials
@@ -57,5 +57,5 @@ async def test_a_service_never_lacks_a_placement_that_its_tasks_have(
 ) -> None:
     wire = OneService(live)
     template = {"ContainerSpec": {"Image": "web:1"}, **wanted}
-    await ServiceCalls(cast("Wire", wire)).update_service("s1", 7, {"Name": "web", "TaskTemplate": template})
+    await ServiceCalls(cast("Connection", wire)).update_service("s1", 7, {"Name": "web", "TaskTemplate": template})
     assert wire.sent == sent

@@ -99,11 +99,11 @@ async def test_a_process_ends_when_its_connection_is_closed(tmp_path: Path, targ
     [
         (
             "denied",
-            "ssh gave no engine: Warning: Permanently added 'denied' to the list of known hosts.; "
+            "ssh did not reach the engine: Warning: Permanently added 'denied' to the list of known hosts.; "
             "ann@denied: Permission denied (publickey).",
         ),
-        ("bare", "ssh gave no engine: sh: 1: docker: not found"),
-        ("chatty", "the shell over there printed 'Welcome to chatty!"),
+        ("bare", "ssh did not reach the engine: sh: 1: docker: not found"),
+        ("chatty", "the remote shell printed 'Welcome to chatty!"),
     ],
 )
 async def test_what_ssh_says_is_the_error(tmp_path: Path, target: str, host: str, told: str) -> None:
@@ -141,7 +141,7 @@ async def test_a_child_of_ssh_that_lives_on_holds_nobody_up(tmp_path: Path, targ
 async def test_ssh_that_is_not_there_is_named() -> None:
     engine = DockerEngine("ssh://h", access=Access(ssh=("/none/ssh",)))
     with pytest.raises(
-        UnavailableError, match="can't run /none/ssh: No such file or directory: install OpenSSH's client"
+        UnavailableError, match="can't run /none/ssh: No such file or directory: install the OpenSSH client"
     ):
         await engine.containers({})
     await engine.close()

@@ -88,11 +88,11 @@ Case = Callable[[Authority, Authority], tuple[ssl.SSLContext, TlsFiles]]
 CASES: dict[str, Case] = {
     "is not signed by": lambda ours, theirs: (theirs.server("127.0.0.1"), ours.issue("client", "ann")),
     "is for another name": lambda ours, theirs: (ours.server("other.example.com"), ours.issue("client", "ann")),
-    "hung up after the handshake: it may want a client certificate": lambda ours, theirs: (
+    "disconnected after the handshake: it may require a client certificate": lambda ours, theirs: (
         ours.server("127.0.0.1"),
         TlsFiles(str(ours.ca)),
     ),
-    "hung up after the handshake: it may not take the client certificate": lambda ours, theirs: (
+    "disconnected after the handshake: it may have refused the client certificate": lambda ours, theirs: (
         ours.server("127.0.0.1"),
         replace(theirs.issue("client", "eve"), ca=str(ours.ca)),
     ),
@@ -147,7 +147,7 @@ async def test_tls_spoken_to_a_plain_port(ours: Authority) -> None:
     async with await asyncio.start_server(refuse, "127.0.0.1", 0) as server:
         port = server.sockets[0].getsockname()[1]
         told = await said(f"tcp://127.0.0.1:{port}", ours.issue("client", "ann"))
-    assert told == "it speaks plain HTTP there: name its TLS port (2376), or take the TLS files away"
+    assert told == "this port uses plain HTTP: use the engine's TLS port (2376), or connect without TLS files"
 
 
 async def test_plain_http_spoken_to_a_tls_port() -> None:
@@ -159,18 +159,18 @@ async def test_plain_http_spoken_to_a_tls_port() -> None:
 
     async with await asyncio.start_server(refuse, "127.0.0.1", 0) as server:
         told = await said(f"tcp://127.0.0.1:{server.sockets[0].getsockname()[1]}", None)
-    assert told.startswith("it speaks TLS there: write https:// or give its TLS files")
+    assert told.startswith("this port uses TLS: use https://, provide the TLS files")
 
 
 @pytest.mark.parametrize(
     ("reason", "cert", "told"),
     [
-        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "", "wants a client certificate"),
-        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "c.pem", "wants a client certificate"),
-        ("SSLV3_ALERT_BAD_CERTIFICATE", "", "wants a client certificate"),
+        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "", "requires a client certificate"),
+        ("TLSV13_ALERT_CERTIFICATE_REQUIRED", "c.pem", "requires a client certificate"),
+        ("SSLV3_ALERT_BAD_CERTIFICATE", "", "requires a client certificate"),
         ("SSLV3_ALERT_BAD_CERTIFICATE", "c.pem", "refused the client certificate c.pem"),
         ("TLSV1_ALERT_UNKNOWN_CA", "c.pem", "refused the client certificate c.pem"),
-        ("WRONG_VERSION_NUMBER", "c.pem", "speaks plain HTTP"),
+        ("WRONG_VERSION_NUMBER", "c.pem", "uses plain HTTP"),
         ("UNSUPPORTED_PROTOCOL", "c.pem", "TLS failed: UNSUPPORTED_PROTOCOL"),
     ],
 )
@@ -186,10 +186,10 @@ async def test_a_certificate_that_was_renewed_is_used_without_a_restart(ours: Au
     async with serving_tcp(answer, ours.server("127.0.0.1")) as port:
         endpoint = f"tcp://127.0.0.1:{port}"
         engine = DockerEngine(endpoint, access=Access({endpoint: files}))
-        with pytest.raises(UnavailableError, match="may not take the client certificate"):
+        with pytest.raises(UnavailableError, match="may have refused the client certificate"):
             await engine.containers({})
         shutil.copy(new.cert, old.cert)
-        with pytest.raises(UnavailableError, match="may not take the client certificate"):
+        with pytest.raises(UnavailableError, match="may have refused the client certificate"):
             await engine.containers({})  # half of them are of no use, and the old ones stay
         shutil.copy(new.key, old.key)
         assert list(await engine.containers({})) == []
@@ -236,12 +236,12 @@ def test_each_file_that_can_t_be_used_is_named(ours: Authority, tmp_path: Path) 
     rows = [
         (replace(good, ca="/none/ca.pem"), "can't read the CA /none/ca.pem: No such file or directory"),
         (replace(good, ca=str(tmp_path)), f"can't read the CA {tmp_path}: Is a directory"),
-        (replace(good, ca=str(junk)), f"the CA {junk} holds no certificate in PEM"),
+        (replace(good, ca=str(junk)), f"the CA {junk} contains no PEM certificate"),
         (replace(good, cert="/none/cert.pem"), "can't read the certificate /none/cert.pem"),
         (replace(good, key=other.key), f"{other.key} is not the key of the certificate {good.cert}"),
         (replace(good, key=str(junk)), f"{junk} is not the key of"),
         (replace(good, key=str(locked)), f"the key {locked} has a passphrase"),
-        (replace(good, key=""), "needs both of its files"),
+        (replace(good, key=""), "needs both a cert file and a key file"),
     ]
     for files, told in rows:
         with pytest.raises(UnreachableError) as caught:
@@ -276,5 +276,5 @@ def test_a_key_in_a_folder_that_we_may_not_enter(visible: Path) -> None:
         tls_context(replace(files, ca=""))
     Path(files.key).parent.chmod(0o700)
     assert str(caught.value) == (
-        f"can't read the certificate {files.cert}: Permission denied (a folder above it; this process is uid {us})"
+        f"can't read the certificate {files.cert}: Permission denied (on a parent directory; this process is uid {us})"
     )

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from aiohttp import web
 
-from skep.docker.connection import SILENCE_S, Lane, Request, Wire
+from skep.docker.connection import SILENCE_S, Connection, Lane, Request
 from skep.docker.engine import DockerEngine
 from skep.docker.errors import engine_error
 from skep.model.engine import StaticCluster
@@ -54,7 +54,7 @@ async def _stream(manager: ClassicSwarm, request: web.Request) -> web.StreamResp
     return response
 
 
-class _Direct(Wire):
+class _Direct(Connection):
     """The manager's answers without a socket, for a loop whose time is virtual."""
 
     def __init__(self, manager: ClassicSwarm) -> None:
@@ -90,7 +90,7 @@ class DirectEngine(DockerEngine):
 
     def __init__(self, manager: ClassicSwarm) -> None:
         super().__init__(CLASSIC.endpoints[0])
-        self._wire = _Direct(manager)
+        self._http = _Direct(manager)
 
 
 class DirectEngines:

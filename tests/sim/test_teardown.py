@@ -48,7 +48,7 @@ def test_nothing_is_removed_while_an_engine_does_not_answer() -> None:
     async def main() -> None:
         sim = await farmed()
         sim.world.alone["e2"].halt()
-        with pytest.raises(UnavailableError, match="nothing was removed, since an engine of the settings does not"):
+        with pytest.raises(UnavailableError, match="nothing was removed, because an engine in the settings is"):
             await remove_workloads(sim.static, sim.world.engines, "skep")
         assert len(sim.world.alone["e1"].containers) == 4
 

@@ -169,7 +169,7 @@ def test_the_documents_bundle_is_taken(files: TlsFiles) -> None:
     [
         (
             (),
-            [f"{flag}: is missing: clients are let in by" for flag in ("--tlscacert", "--tlscert", "--tlskey")],
+            [f"{flag}: is missing: clients must authenticate" for flag in ("--tlscacert", "--tlscert", "--tlskey")],
         ),
         (
             ("--tlscacert=a", "--tlscert=b", "--tlskey=c", "-swarm-manager=nowhere", "-addr=here"),
@@ -178,7 +178,7 @@ def test_the_documents_bundle_is_taken(files: TlsFiles) -> None:
         (("--tlscacert=a", "--tlscert=b", "--tlskey=c"), ["can't read the CA of clients "]),
         (
             ("--tlscacert=a", "--tlscert=b", "--tlskey=c", "--swarm-manager=tcp://a:1,tcp://b:1"),
-            ["--swarm-manager: names one endpoint; several stand in SKEP_CLUSTER"],
+            ["--swarm-manager: takes one endpoint; for several, use `skep serve` with SKEP_CLUSTER"],
         ),
         (
             ("--tlscacert=a", "--tlscert=b", "--tlskey=c", "--addr=127.0.0.1:0"),
@@ -219,7 +219,7 @@ def test_a_certificate_for_servers_alone_is_told_at_the_start_where_an_engine_wo
         command, env=environment(tmp_path), capture_output=True, text=True, timeout=WITHIN_S, check=False
     )
     assert end.returncode == 1
-    assert f"cluster swarm: the certificate {made}/cert.pem is for servers alone" in end.stderr
+    assert f"cluster swarm: the certificate {made}/cert.pem is for servers only" in end.stderr
 
 
 @pytest.mark.parametrize(

@@ -96,7 +96,7 @@ async def _leader(hosts: Sequence[Host]) -> Host:
 
 async def _swarm_spec(engine: DockerEngine) -> dict[str, Any]:
     """As the engine tells it, without its labels."""
-    found = json.loads(await engine._wire.raw("read the Swarm", "swarm"))["Spec"]
+    found = json.loads(await engine._http.raw("read the Swarm", "swarm"))["Spec"]
     assert isinstance(found, dict)
     return {key: value for key, value in found.items() if key != "Labels"}
 
