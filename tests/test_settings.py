@@ -39,7 +39,7 @@ def test_a_nul_in_the_file_is_told_before_anything_is_opened_or_bound(tmp_path: 
     (tmp_path / "skep.toml").write_text('tls_listen = "\\u0000a:1"\ntls_cert = "\\u0000"\n')
     told = faults({}, {"SKEP_STATE_DIR": str(tmp_path)})
     assert [text.split(": ", 1)[1] for text in told] == [
-        f"{name}: has a NUL in it, which no path, host or name can have" for name in ("tls_listen", "tls_cert")
+        f"{name}: must not contain a NUL character" for name in ("tls_listen", "tls_cert")
     ]
 
 
@@ -56,16 +56,16 @@ def test_every_fault_is_told_with_where_it_came_from(tmp_path: Path) -> None:
     file.write_text('paralel = 3\nhistory = "3"\nstate_dir = "/x"\nresync_s = true\npoll_s = nan\nnonsense = 1\n')
     env = {"SKEP_CONFIG": str(file), "SKEP_LOG_LEVEL": "loud", "SKEP_CALL_LIMIT": "many"}
     assert faults({"parallel": "0", "controller": "-x"}, env) == [
-        f"{file}: paralel: is no setting; did you mean parallel?",
-        f"{file}: state_dir: says where this file is and can't stand in it",
-        f"{file}: nonsense: is no setting",
+        f"{file}: paralel: unknown setting; did you mean parallel?",
+        f"{file}: state_dir: cannot be set in this file, because it decides where the file is",
+        f"{file}: nonsense: unknown setting",
         f"{file}: resync_s: must be a number",
         f"{file}: poll_s: must be from 0.1 to 86400 s",
         "--parallel: must be from 1 to 500 actions",
         'SKEP_CALL_LIMIT: must be a whole number, not "many"',
         'SKEP_LOG_LEVEL: must be one of debug, info, warning, error, not "loud"',
         f"{file}: history: must be a whole number",
-        "--controller: has up to 63 letters, digits and, inside, - _ .",
+        "--controller: must be 1 to 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit",
     ]
 
 
@@ -89,12 +89,12 @@ def test_the_state_directory_leaves_room_for_the_sockets_of_machines() -> None:
     longest = "/" + "s" * (SOCKET_PATH_MAX - len("/m/0123456789ab/e.sock") - 1)
     assert load({"state_dir": longest}, {}, uid=0, cores=1).state_dir == Path(longest)
     (fault,) = faults({"state_dir": longest + "s"}, {})
-    assert fault == f"--state-dir: {longest}s has more than 85 bytes: no room for sockets below it"
+    assert fault == f"--state-dir: {longest}s is longer than 85 bytes, too long for its sockets"
 
 
 def test_a_socket_path_has_at_most_107_bytes() -> None:
     (fault,) = faults({"state_dir": "/s", "socket": "/" + "é" * 60}, {})
-    assert fault.endswith("has more than 107 bytes")
+    assert fault.endswith("is longer than 107 bytes")
 
 
 def test_every_field_has_its_row_and_every_row_its_field(tmp_path: Path) -> None:

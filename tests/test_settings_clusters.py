@@ -104,12 +104,12 @@ def test_every_fault_of_flags_and_environment_is_told_at_once(file: Path, tmp_pa
         "SKEP_CLUSTER: h: 'tcp://h:99999': Port out of range 0-65535",
         "SKEP_CLUSTER: i: 'ssh://-oProxyCommand=x': ssh would take its host or user for an option",
         "--cluster: the name '-x' must have only letters, digits and, inside, - _ .",
-        "--cluster: d: tcp://a is there twice",
+        "--cluster: d: tcp://a is listed twice",
         '--cluster-tls: must be NAME=FOLDER, not "nonsense"',
-        "--cluster-tls: …/none holds no ca.pem, cert.pem and key.pem that can be seen",
-        "--cluster-tls: …/half holds one of cert.pem and key.pem; they belong together",
-        f"--cluster-tls: {Path.cwd()}/x holds no ca.pem, cert.pem and key.pem that can be seen",
-        "--cluster-tls: no endpoint of e is tcp:// or https://: TLS files are of no use",
+        "--cluster-tls: …/none contains no accessible ca.pem, cert.pem or key.pem",
+        "--cluster-tls: …/half contains only one of cert.pem and key.pem; both are needed",
+        f"--cluster-tls: {Path.cwd()}/x contains no accessible ca.pem, cert.pem or key.pem",
+        "--cluster-tls: e has TLS files but no tcp:// or https:// endpoint",
         "--cluster-tls: there is no cluster f",
     ]
     assert [line for line in told if "want unix" in line] == [
@@ -132,20 +132,20 @@ def test_every_fault_of_the_file_is_told_at_once_with_its_place(file: Path) -> N
     at = f"…/{file.name}"
     assert sorted(faults(file)) == sorted(
         [
-            f"{at}: cluster_tls: stands in the tables [clusters.NAME], as cert_path",
+            f"{at}: cluster_tls: must be set as cert_path in a [clusters.NAME] table",
             f"{at}: clusters.flat: must be a table with endpoints",
-            f"{at}: clusters.a.endpoint: is no setting of a cluster; did you mean endpoints?",
-            f'{at}: clusters.a.endpoints: must be a list of URLs, as ["tcp://10.0.0.1:2376"]',
-            f'{at}: clusters.b.endpoints: must be a list of URLs, as ["tcp://10.0.0.1:2376"]',
-            f"{at}: clusters.b.nonsense: is no setting of a cluster: it takes endpoints, cert_path, "
+            f"{at}: clusters.a.endpoint: unknown cluster setting; did you mean endpoints?",
+            f'{at}: clusters.a.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
+            f'{at}: clusters.b.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
+            f"{at}: clusters.b.nonsense: unknown cluster setting; valid settings: endpoints, cert_path, "
             "tlscacert, tlscert, tlskey",
-            f'{at}: clusters.c.endpoints: must be a list of URLs, as ["tcp://10.0.0.1:2376"]',
+            f'{at}: clusters.c.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
             f"{at}: clusters.d.endpoints: d: 'tcp://d/path': only a host and a port can stand in it",
             f"{at}: clusters.e.tlscert: there is no file …/e.pem",
             f"{at}: clusters.e.tlskey: must be a path in quotes",
-            f"{at}: clusters.e: tlscert and tlskey belong together: one of them is missing",
-            f"{at}: clusters.f.tlscacert: can't stand beside cert_path",
-            f"{at}: clusters.f.cert_path: …/certs holds no ca.pem, cert.pem and key.pem that can be seen",
+            f"{at}: clusters.e: tlscert and tlskey must be set together",
+            f"{at}: clusters.f.tlscacert: cannot be combined with cert_path",
+            f"{at}: clusters.f.cert_path: …/certs contains no accessible ca.pem, cert.pem or key.pem",
         ]
     )
 
@@ -160,7 +160,7 @@ def test_an_endpoint_of_two_clusters_has_one_set_of_files(file: Path, tmp_path: 
     clusters = ("a=tcp://a", "b=tcp://a")
     assert len(settings(file, *clusters, tls=(f"a={one}", f"b={one}")).tls()) == 1
     assert faults(file, *clusters, tls=(f"a={one}", f"b={two}")) == [
-        "--cluster-tls: tcp://a has other TLS files in the cluster a"
+        "--cluster-tls: tcp://a has different TLS files in the cluster a"
     ]
 
 
@@ -267,9 +267,9 @@ def test_tls_files_in_the_file_start_at_its_folder(file: Path) -> None:
     ("flags", "told"),
     [
         ({"tls_listen": "here", **TLS}, ["--tls-listen: must be HOST:PORT"]),
-        ({"tls_listen": ":0", **TLS}, ["--tls-listen: must be HOST:PORT with a port from 1 on"]),
-        ({"tls_listen": ":1", "tls_cert": "c"}, ["--tls-listen: needs tls_key, tls_client_ca: skep certs"]),
-        ({"tls_key": "k", "tls_cert": "c"}, ["--tls-cert: is of no use without", "--tls-key: is of no use without"]),
+        ({"tls_listen": ":0", **TLS}, ["--tls-listen: must be HOST:PORT with a port from 1 to 65535"]),
+        ({"tls_listen": ":1", "tls_cert": "c"}, ["--tls-listen: needs tls_key, tls_client_ca: create the files"]),
+        ({"tls_key": "k", "tls_cert": "c"}, ["--tls-cert: requires tls_listen", "--tls-key: requires tls_listen"]),
     ],
 )
 def test_tls_is_asked_for_as_a_whole(file: Path, flags: dict[str, str], told: list[str]) -> None:

@@ -27,7 +27,7 @@ def test_each_effect_is_a_line_below_the_fields() -> None:
         "  1 container to create",
         "  3 machines to replace, their disks will be deleted: a, b, c",
         "  1 machine to remove, its disk will be deleted: d",
-        "  1 machine runs on without a restart",
+        "  1 machine keeps running without a restart",
         "  2 containers to replace where the node no longer fits",
     ]
 

@@ -219,7 +219,7 @@ def test_who_paused_it_and_what_to_do_is_told(shell: Shell, front: FrontDouble) 
     lines = shell.skep("workload", "describe", "web").out.splitlines()
     assert "State:      Paused: the roll-out is paused: by ann: to look" in lines
     assert "Paused:     by ann: to look" in lines
-    assert "To do:      resume it, or go back with rollback" in lines
+    assert "To do:      Continue with `skep workload resume web`, or undo with `skep workload rollback web`." in lines
 
 
 def test_a_refusal_is_told_and_cascade_overrules_it(shell: Shell, front: FrontDouble) -> None:
@@ -252,7 +252,7 @@ def test_every_fault_of_a_spec_is_told_with_its_place(shell: Shell, tmp_path: Pa
     (tmp_path / "b.yaml").write_text('{"Name": "x"}')
     result = shell.skep("apply", "-f", str(tmp_path))
     assert (result.code, result.out) == (1, "")
-    assert result.err.splitlines()[0] == "skep: 2 faults, nothing was changed:"
+    assert result.err.splitlines()[0] == "skep: 2 errors, nothing was changed:"
     assert result.err.splitlines()[1].startswith(f"{tmp_path}/a.yaml:1: no JSON")
     assert result.err.splitlines()[2] == f"{tmp_path}/b.yaml:1: Count: is missing"
 

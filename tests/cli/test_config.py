@@ -60,7 +60,7 @@ def test_every_fault_of_settings_and_specs_is_told_at_once(alone: Shell, state: 
     result = alone.skep("config", "check", "--history", "many", "-f", str(state / "web.yaml"))
     assert (result.code, result.out) == (1, "")
     lines = result.err.splitlines()
-    assert lines[0] == f"skep: {len(lines) - 1} faults:"
+    assert lines[0] == f"skep: {len(lines) - 1} errors:"
     for words in ("resync_s", "did you mean parallel?", "--history", "web.yaml:2: Count", "Image"):
         assert any(words in line for line in lines), words
 
@@ -73,7 +73,10 @@ def test_specs_are_read_without_a_server(alone: Shell, state: Path) -> None:
     (state / "web.json").write_text(SPEC)
     result = alone.skep("config", "check", "-f", str(state / "web.json"))
     assert result.code == 0
-    assert result.out.splitlines()[-1] == "The specs are fine as far as can be told without a server: workload/web."
+    assert (
+        result.out.splitlines()[-1]
+        == "The specs are valid (no server is running, so plugins did not check them): workload/web."
+    )
 
 
 def test_a_server_that_answers_is_asked_too(server: Running, state: Path) -> None:

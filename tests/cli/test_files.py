@@ -38,7 +38,7 @@ def test_all_that_is_missing_is_told_at_once(tmp_path: Path) -> None:
 
 
 def test_a_folder_without_specs_is_a_mistake(tmp_path: Path) -> None:
-    with pytest.raises(Failure, match=r"holds no \*\.yaml"):
+    with pytest.raises(Failure, match=r"contains no spec files \(\*\.yaml"):
         read_files([str(tmp_path)])
 
 

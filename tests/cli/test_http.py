@@ -156,5 +156,5 @@ def test_json_knows_what_python_writes_for_what_is_no_number() -> None:
 
 
 def test_json_refuses_to_write_what_it_has_no_word_for() -> None:
-    with pytest.raises(TypeError, match="set has no JSON"):
+    with pytest.raises(TypeError, match="set cannot be converted to JSON"):
         write_json({1, 2})

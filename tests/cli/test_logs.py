@@ -45,4 +45,4 @@ def test_logs_since(shell: Shell) -> None:
 def test_a_name_that_nothing_has_is_told(shell: Shell) -> None:
     result = shell.skep("logs", "nobody")
     assert (result.code, result.out) == (1, "")
-    assert result.err == "skep: nothing is named nobody; `skep status` lists all that there is\n"
+    assert result.err == "skep: no group or workload is named nobody; list them with `skep status`\n"

@@ -62,7 +62,7 @@ def test_programs_are_started_listed_and_stopped(folder: Path) -> None:
         "instance-file": ("answering", ["Instance 0.1.0"]),
     }
     again = skep(folder, "start", "group")
-    assert again.out == f"group answers already, as process {found['group']['pid']}\n"
+    assert again.out == f"group is already running as process {found['group']['pid']}\n"
     log = folder / "logs" / "group.log"
     assert [stat.S_IMODE(path.stat().st_mode) for path in (folder, log.parent, log)] == [0o700, 0o700, 0o600]
     stopped = skep(folder, "stop", "flavor-vanilla", "group")
@@ -92,8 +92,8 @@ def test_a_program_with_a_verb_is_started(folder: Path, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "told"),
     [
-        (("group", "flavor-vanilla", "--", "--log", "5"), "flags are those of one program"),
-        (("group", "--", "--name=other"), "--name is what is started"),
+        (("group", "flavor-vanilla", "--", "--log", "5"), "flags can be passed to only one plugin"),
+        (("group", "--", "--name=other"), "--name cannot be passed as a flag"),
         (("group", "--", "--nope"), "No such option"),
     ],
 )
@@ -108,7 +108,7 @@ def test_a_program_that_ends_at_once_is_told_with_what_it_said(folder: Path) -> 
     (folder / "group").write_text("no socket")
     result = skep(folder, "start", "group", "flavor-vanilla")
     assert result.code == 1
-    assert result.err.startswith("skep: group ended before it answered:\ninfrakit-group-default: ")
+    assert result.err.startswith("skep: group exited during startup:\ninfrakit-group-default: ")
     assert str(folder / "group") in result.err
     assert result.out.startswith("started flavor-vanilla as process ")
 
@@ -144,7 +144,7 @@ def test_what_is_named_twice_is_started_and_stopped_once(folder: Path) -> None:
 
 OUTRUN = f"""#!{sys.executable}
 import subprocess, sys, time
-from skep.cli.plugin_sockets import ANSWERING, Plugin, plugins_folder
+from skep.cli.plugins import ANSWERING, Plugin, plugins_folder
 name = sys.argv[2]
 program = sys.executable.rpartition("/")[0] + "/infrakit-flavor-vanilla"
 subprocess.Popen([program, "--name", name], start_new_session=True)
@@ -164,7 +164,7 @@ def test_who_answers_in_the_stead_of_a_program_is_not_taken_for_it(
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     result = skep(folder, "start", "late")
     assert (result.code, result.out) == (1, "")
-    assert result.err.startswith("skep: late ended before it answered:\n")
+    assert result.err.startswith("skep: late exited during startup:\n")
     assert result.err.endswith("another one was here first\n")
 
 
@@ -193,7 +193,7 @@ def test_a_socket_on_which_nobody_listens_is_stale_and_removed_when_it_is_stoppe
         pass
     [found] = _listed(folder)
     assert (found["name"], found["state"], found["pid"]) == ("old", "stale", 0)
-    assert skep(folder, "stop", "old").out == "removed the socket of old, on which nobody listened\n"
+    assert skep(folder, "stop", "old").out == "removed the stale socket of old\n"
     assert not (folder / "old").exists()
 
 

@@ -117,7 +117,7 @@ def test_a_socket_of_something_else_is_told_apart(tmp_path: Path) -> None:
             connection.recv(1000)
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello")
             _, err = process.communicate(timeout=20)
-    assert (process.returncode, err) == (1, f"skep: what answers at {path} is no skep server (status 200)\n")
+    assert (process.returncode, err) == (1, f"skep: the process at {path} is not a skep server (status 200)\n")
 
 
 def test_ctrl_c_is_quiet_and_exits_130(shell: Shell, front: FrontDouble, server: Running) -> None:

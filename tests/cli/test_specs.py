@@ -80,7 +80,7 @@ def test_a_spec_may_come_from_standard_input(shell: Shell, command: tuple[str, .
     ],
 )
 def test_a_fault_of_what_was_typed_is_told_by_its_option(fault: str, told: str) -> None:
-    before = "2 faults, nothing was changed:"
+    before = "2 errors, nothing was changed:"
     assert typed(f"{before}\nthe command line:1: {fault}") == f"{before}\n{told}"
 
 
@@ -140,7 +140,7 @@ def test_a_workload_of_the_command_line_is_the_spec_that_people_would_write(
 def test_options_of_a_workload_need_an_image(shell: Shell, web: str) -> None:
     result = shell.skep("workload", "submit", web, "--count", "3", "--env", "A=b")
     assert (result.code, result.out) == (1, "")
-    assert result.err == "skep: --count, --env need --image: a file says for itself how it is run\n"
+    assert result.err == "skep: --count, --env can only be used with --image, not with a spec file\n"
 
 
 def test_a_name_without_an_image_is_told_how_to_go_on(shell: Shell) -> None:
@@ -194,12 +194,12 @@ def test_deleting_nothing_is_a_sentence(shell: Shell, tmp_path: Path) -> None:
     with running(Nothing(), tmp_path / "s"):
         result = Shell(tmp_path / "s").skep("delete", "-f", str(file), "--wait")
     assert (result.code, result.err) == (0, "")
-    assert result.out == "There was nothing to remove: none of what the files name is there.\n"
+    assert result.out == "Nothing to delete: the objects in these files do not exist.\n"
 
 
 @pytest.mark.parametrize(
     ("command", "words"),
-    [(("group", "ls"), "There are no groups."), (("events",), "Nothing has been done since then.")],
+    [(("group", "ls"), "There are no groups."), (("events",), "No events found.")],
 )
 def test_a_list_of_nothing_is_a_sentence_and_as_json_a_list(
     shell: Shell, front: FrontDouble, command: tuple[str, ...], words: str

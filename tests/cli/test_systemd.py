@@ -48,7 +48,10 @@ def test_what_the_unit_lacks_of_the_environment_is_told(tmp_path: Path) -> None:
     environ = {"SKEP_STATE_DIR": str(tmp_path), "SKEP_CONTROLLER": "c", "SKEP_PARALLEL": "", "SKEP_SOCKET": ""}
     unset = dict.fromkeys([*DOCKERS, *OTHERS], "")
     done = Shell(Path("nobody")).process("systemd-unit", "--controller", "c", environ=environ | unset)
-    assert (done.code, done.err) == (0, "skep: SKEP_STATE_DIR is set here and not in the unit; --state-dir would be\n")
+    assert (done.code, done.err) == (
+        0,
+        "skep: SKEP_STATE_DIR is set here but is not copied to the unit; add --state-dir\n",
+    )
 
 
 @pytest.mark.parametrize(
@@ -66,7 +69,7 @@ def test_variables_of_docker_and_infrakit_that_serve_reads_are_told_too(
     )
     lines = done.err.splitlines()
     assert [line.split()[1] for line in lines] == told
-    assert all(" is set here and not in the unit; " in line for line in lines)
+    assert all(" is set here but is not copied to the unit; " in line for line in lines)
 
 
 def test_a_server_of_root_starts_at_boot_and_any_other_with_its_user(tmp_path: Path) -> None:

@@ -173,18 +173,18 @@ def test_it_stays_until_all_was_as_wanted_for_long_enough_and_says_so(
     brief = replace(DONE, unproven_s=1.5)
     front.script.extend([(GROUP, brief), (GROUP, LOOPING), (GROUP, brief), (GROUP, DONE)])
     result = shell.skep("apply", "-f", web, "--wait")
-    assert (result.code, result.err.count("Ready: for too short a time to be sure of it")) == (0, 2)
+    assert (result.code, result.err.count("Ready: checking that it stays up")) == (0, 2)
     front.script.extend([(GROUP, brief)])
     looped = shell.skep("wait", "web", "--timeout", "1s")
-    assert (looped.code, "not done after 1s: 3/3 Ready: for too short a time" in looped.err) == (1, True)
+    assert (looped.code, "not done after 1s: 3/3 Ready: checking that it stays up" in looped.err) == (1, True)
 
 
 def test_what_was_gone_back_to_is_as_wanted_and_says_what_was_not(shell: Shell, front: FrontDouble) -> None:
     """W50 of the generation of today, for whoever did not wait for the one before it (W54)."""
     line = judge(Goal("workload/web", 5), as_json(UNDONE))
-    assert (line.word, line.done, line.detail) == ("Ready", True, "went back: generation 4 failed: 1 of 3 failed")
+    assert (line.word, line.done, line.detail) == ("Ready", True, "rolled back: generation 4 failed: 1 of 3 failed")
     front.shown = {Key.parse(UNDONE.key): UNDONE}
-    assert "Ready  went back: generation 4 failed: 1 of 3 failed" in shell.skep("status").out
+    assert "Ready  rolled back: generation 4 failed: 1 of 3 failed" in shell.skep("status").out
     assert shell.skep("wait", "web").code == 0
 
 
@@ -201,7 +201,7 @@ def test_it_ends_0_once_all_is_as_wanted_and_shows_each_change_once(shell: Shell
     assert result.code == 0
     assert result.out.splitlines()[0].split() == ["KEY", "CHANGE", "GENERATION"]
     assert [line.split("s ", 1)[1] for line in result.err.splitlines()] == [
-        "workload/web 3/3 Pending: generation 4 is not looked at yet",
+        "workload/web 3/3 Pending: generation 4 is not reconciled yet",
         "workload/web 1/3 Progressing: update s1",
         "workload/web 1/3 Failing: FailedCreate: no such image: web:9",
         "workload/web 3/3 Ready",
@@ -213,7 +213,7 @@ def test_it_ends_0_once_all_is_as_wanted_and_shows_each_change_once(shell: Shell
     [
         (REFUSED, "workload/web failed: 1/3 Refused: RollRefused: surge with LogicalIDs"),
         (STANDING, "workload/web failed: 1/3 Paused: the roll-out is paused: by ann"),
-        (ROLLED_BACK, "workload/web failed: 1/3 Failed: RevisionFailed: the cluster rolled the update back"),
+        (ROLLED_BACK, "workload/web (1/3 ready): the cluster rolled the update back [RevisionFailed]"),
         (UNDONE, "workload/web failed: 3/3 RolledBack: generation 4 failed: 1 of 3 failed"),
     ],
 )
@@ -387,9 +387,7 @@ def test_what_is_gone_already_is_gone_when_that_is_waited_for(shell: Shell, fron
     assert shell.skep("wait", "workload/web", "web", "--gone").code == 0
     result = shell.skep("wait", "workload/web", "group/lost", "workers")
     assert (result.code, result.out) == (1, "")
-    assert result.err == (
-        "skep: there is no workload/web, no group/lost; to wait until a removal is over, add --gone\n"
-    )
+    assert result.err == ("skep: there is no workload/web, no group/lost; to wait for a deletion, add --gone\n")
 
 
 def test_a_name_is_waited_for_until_its_key_is_gone(shell: Shell, front: FrontDouble) -> None:
@@ -403,13 +401,16 @@ def test_a_name_is_waited_for_until_its_key_is_gone(shell: Shell, front: FrontDo
 def test_what_is_no_key_is_told(shell: Shell) -> None:
     for command in (("wait", "workloads/web", "--gone"), ("logs", "workloads/web")):
         result = shell.skep(*command)
-        assert (result.code, result.err) == (1, "skep: workloads/web is no key: write group/ID or workload/NAME\n")
+        assert (result.code, result.err) == (
+            1,
+            "skep: workloads/web is not a valid key: use group/ID or workload/NAME\n",
+        )
 
 
 def test_a_name_that_may_mean_two_is_not_guessed(shell: Shell, front: FrontDouble) -> None:
     front.script.append((GROUP, replace(DONE, key="workload/workers", name="workers")))
     result = shell.skep("wait", "workers")
-    assert (result.code, result.err) == (1, "skep: workers may be group/workers or workload/workers: write which\n")
+    assert (result.code, result.err) == (1, "skep: workers is ambiguous: use group/workers or workload/workers\n")
 
 
 # --- somebody else's change -------------------------------------------------------------------------------------
@@ -424,17 +425,27 @@ def _revision(generation: int, image: str, count: int = 1, **other: object) -> d
 MINE = _revision(4, "web:4")
 RIVALS: list[tuple[str, list[dict[str, object]], dict[str, bool], str]] = [
     ("nothing newer", [MINE, _revision(3, "web:3")], {}, ""),
-    ("another image", [_revision(5, "web:5", why="the sale"), MINE], {}, "replaced by generation 5 of user5"),
+    ("another image", [_revision(5, "web:5", why="the sale"), MINE], {}, "replaced by generation 5 from user5"),
     ("the same once more", [_revision(5, "web:4"), MINE], {}, ""),
     ("another count", [_revision(5, "web:4", 9), MINE], {}, ""),
     ("a count after my release", [_revision(5, "web:4", 9), MINE, _revision(3, "web:3")], {}, ""),
-    ("a count after my count", [_revision(5, "web:4", 9), MINE, _revision(3, "web:4", 2)], {}, "generation 5 of user5"),
-    ("no replica of my release", [_revision(5, "web:4", 0), MINE], {}, "generation 5 of user5"),
+    (
+        "a count after my count",
+        [_revision(5, "web:4", 9), MINE, _revision(3, "web:4", 2)],
+        {},
+        "generation 5 from user5",
+    ),
+    ("no replica of my release", [_revision(5, "web:4", 0), MINE], {}, "generation 5 from user5"),
     ("another count where that was asked for", [_revision(5, "web:4", 9), MINE], {"count": True}, "replaced by"),
-    ("another image, then another count", [_revision(6, "b", 9), _revision(5, "b"), MINE], {}, "generation 5 of user5"),
+    (
+        "another image, then another count",
+        [_revision(6, "b", 9), _revision(5, "b"), MINE],
+        {},
+        "generation 5 from user5",
+    ),
     ("another image, and mine again", [_revision(6, "web:4"), _revision(5, "b"), MINE], {}, ""),
     ("back by skep itself", [_revision(5, "web:3", automatic=True), MINE], {}, ""),
-    ("removed", [_revision(5, "web:4", removed=True), MINE], {}, "removed by generation 5 of user5"),
+    ("removed", [_revision(5, "web:4", removed=True), MINE], {}, "removed by generation 5 from user5"),
     (
         "to be removed, and applied again",
         [_revision(5, "web:4"), MINE],

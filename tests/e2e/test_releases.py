@@ -68,7 +68,7 @@ def repeated(world: World, *kinds: str) -> None:
                 assert world.skep.call("workload", "retry", "shop", "--wait").returncode == 1
         assert serving.least() >= 3
         back = world.skep.run("workload", "rollback", "shop", "--wait")
-        assert "4 containers run on without a restart" in back
+        assert "4 containers keep running without a restart" in back
     with Serving(sockets, "shop") as serving:
         world.skep.apply(json.dumps({**SHOP, "Labels": {"release": "mended"}}))
         assert serving.least() == 4

@@ -48,7 +48,7 @@ def report_changes(
     wait: bool,
     timeout_s: float,
     form: str,
-    nothing: str = "Nothing was changed: the files hold no spec.",
+    nothing: str = "Nothing was changed: the files contain no specs.",
     *,
     count: bool = False,
     summed: bool = False,
@@ -101,7 +101,7 @@ def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[s
     """`3 machines to replace, their disks will be deleted: m1, m2, m3`."""
     subject = f"{count} {what}" if count == 1 else f"{count} {what}s"
     if effect == "keep":
-        return f"{subject} {'runs' if count == 1 else 'run'} on without a restart"
+        return f"{subject} {'keeps' if count == 1 else 'keep'} running without a restart"
     if effect == "move":
         return f"{subject} to replace where the node no longer fits"
     if effect == "resolve":
@@ -134,7 +134,7 @@ def _expand(name: str) -> Iterator[str]:
         return
     found = _specs(name)
     if not found:
-        raise Failure(f"{name} holds no {', no '.join('*' + suffix for suffix in SUFFIXES)}")
+        raise Failure(f"{name} contains no spec files ({', '.join('*' + suffix for suffix in SUFFIXES)})")
     yield from found
 
 
@@ -179,10 +179,10 @@ def apply(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Make it as the files say.
+    """Create or update groups and workloads from files.
 
-    Groups of machines and workloads may come at once and in any order. It returns once all is stored;
-    --wait stays until all is done.
+    The files may contain groups and workloads in any order. The command returns once the specs are stored. Add --wait
+    to wait until everything is ready.
 
     \b
     Examples:
@@ -197,9 +197,9 @@ def apply(
 
 
 def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str) -> int:
-    """Show what apply would do, to what and why. Changes nothing.
+    """Show the changes that apply would make.
 
-    Exits 0 when nothing would change, 1 when something would, 255 on errors.
+    Changes nothing. Exits 0 if there are no changes, 1 if there are changes, and 255 on errors.
 
     \b
     Examples:
@@ -222,10 +222,10 @@ def delete(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Remove what the files name.
+    """Delete the groups and workloads named in files.
 
-    Workloads go first, then workers, then managers. With --orphan their members stay as they are, and nobody keeps them
-    from then on: free does the same for one name.
+    Workloads are deleted first, then workers, then managers. With --orphan, skep stops managing the containers and
+    machines and leaves them running, as `skep workload free` and `skep group free` do.
 
     \b
     Examples:
@@ -235,7 +235,7 @@ def delete(
     """
     body = {"files": read_files(names), "cascade": cascade, "orphan": orphan}
     changes = client.post("/v1/delete", reasoned(body, why, if_generation))
-    nothing = "There was nothing to remove: none of what the files name is there."
+    nothing = "Nothing to delete: the objects in these files do not exist."
     report_changes(client, changes, wait, timeout_s, form, nothing)
 
 
@@ -251,9 +251,9 @@ def commit(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Make groups of machines as a file says.
+    """Create or update groups from a file.
 
-    As apply, but of one file or - for stdin, that holds nothing but groups. --pretend shows what it would do.
+    Works like `skep apply`, but FILE may contain only groups. Use - to read stdin.
 
     \b
     Examples:
@@ -292,7 +292,7 @@ def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, 
 
 def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
     """Below the lines of each key what changes of it, and the totals at the end."""
-    header, *rows = show(tables.plans(plans), "Nothing would change: the files hold no spec.")
+    header, *rows = show(tables.plans(plans), "Nothing would change: the files contain no specs.")
     lines = [header]
     for one in plans:
         count = max(1, len(one["actions"]) + len(one["notes"]))
@@ -336,22 +336,23 @@ def submit(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Run containers: N of an image.
+    """Create or update a workload.
 
-    As a file or - for stdin says, which holds nothing but workloads; or, with --image, under this NAME.
+    Pass a FILE that contains only workloads (- reads stdin), or a NAME with --image. The options --count, --cluster,
+    --env and --publish require --image.
 
     \b
     Examples:
       skep workload submit web.json --wait
       skep workload submit web --image nginx --count 5
       skep workload submit web --image nginx --publish 80 --env GREETING=hello
-      skep workload submit web.json --resolve --why "nginx:latest was pushed anew"
+      skep workload submit web.json --resolve --why "nginx:latest was updated"
     """
     options = {"--count": count, "--cluster": cluster, "--env": environment, "--publish": ports}
     if image is None:
         alone = [flag for flag, value in options.items() if value not in {None, ()}]
         if alone:
-            raise Failure(f"{', '.join(alone)} need --image: a file says for itself how it is run")
+            raise Failure(f"{', '.join(alone)} can only be used with --image, not with a spec file")
         files = _files(source)
     else:
         files = [{"name": TYPED, "text": _spec(source, image, count, cluster, environment, ports)}]

@@ -16,10 +16,10 @@ if TYPE_CHECKING:
 
 
 def back_up(file: str, folder: str | None, form: str) -> None:
-    """Write the state directory to one file, also while the server runs.
+    """Back up the state directory to one file.
 
-    All that was applied is in it, with its history, the keys, certificates and settings: only its user can read the
-    file. An earlier backup of that name is replaced once the new one is whole.
+    The server may keep running. The backup contains all specs, their history, private keys, certificates and settings.
+    Only its owner can read it. An existing backup at FILE is replaced once the new one is complete.
 
     \b
     Examples:
@@ -36,10 +36,10 @@ def back_up(file: str, folder: str | None, form: str) -> None:
 
 
 def restore(file: str, force: bool, folder: str | None, form: str) -> None:
-    """Put a backup into the state directory, before the server is started.
+    """Restore the state directory from a backup.
 
-    Refused while a server runs on it, and where it is not empty, unless --force replaces what is there. The server
-    then looks at everything anew: what runs as the backup says runs on, and what was under way is forgotten.
+    Stop the server first. The directory must be empty unless you pass --force. When the server starts again, containers
+    and machines that match the restored specs keep running. Actions that were in progress are discarded.
 
     \b
     Examples:

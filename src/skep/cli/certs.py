@@ -22,10 +22,10 @@ DAY_S = 86400
 
 
 def ca(folder: str | None, days: int, force: bool, form: str) -> None:
-    """Make a CA, which signs the certificates of servers and clients.
+    """Create a certificate authority (CA).
 
-    It goes to ca.pem and ca-key.pem, which only its user can read. Who has the key can make certificates for anybody:
-    it is needed nowhere but here. A CA of openssl or docker-machine will do as well, where it has these names.
+    Writes ca.pem and ca-key.pem. Keep the key on this host: anyone who has it can issue certificates. Only its owner
+    can read it. You can also use a CA from openssl or docker-machine under the same file names.
 
     \b
     Examples:
@@ -47,10 +47,11 @@ def server(
     force: bool,
     form: str,
 ) -> None:
-    """Make a certificate for a server: a Docker Engine, or skep itself.
+    """Create a server certificate for an engine or for skep.
 
-    It is valid at NAME, where that is a host's name or an address, and at each --address. The files are in the folder
-    NAME. With --also-client it may be shown to other servers, too: swarm-cluster-state-manager has only one for both.
+    The certificate is valid for each --address, and for NAME if that is a host name or an IP address. The files are
+    written to the subfolder NAME. Pass --also-client for swarm-cluster-state-manager, which uses one certificate as
+    both server and client.
 
     \b
     Examples:
@@ -62,10 +63,10 @@ def server(
 
 
 def client(name: str, role: str, folder: str | None, days: int, force: bool, form: str) -> None:
-    """Make a certificate for somebody who uses servers.
+    """Create a client certificate.
 
-    The files are in the folder NAME, which DOCKER_CERT_PATH can name. To skep, an admin may do everything and a viewer
-    read; a Docker Engine knows no roles and lets everybody do everything.
+    The files are written to the subfolder NAME, which you can use as DOCKER_CERT_PATH. In skep, an admin has full
+    access and a viewer has read-only access. Docker Engines ignore the role and give every client full access.
 
     \b
     Examples:
@@ -95,9 +96,10 @@ def _make(
 
 
 def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: str) -> None:
-    """Make certificates again, with new keys and the same names and role: those named, else all but the CA.
+    """Renew certificates with new keys.
 
-    They are valid from now on for as long as before. If one can't be renewed, nothing is changed.
+    Without NAME, renews all certificates except the CA. Each keeps its addresses and role, and its validity period
+    starts again. If any certificate cannot be renewed, nothing is changed.
 
     \b
     Examples:
@@ -111,9 +113,9 @@ def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: st
 
 
 def listed(folder: str | None, within_days: int | None, form: str) -> None:
-    """List the CA and the certificates: what for, for whom, and until when.
+    """List certificates with their roles and expiry dates.
 
-    With --check, it exits 1 if one of them expires within so many days, or can't be used.
+    With --check, exits 1 if a certificate is unusable or expires within DAYS.
 
     \b
     Examples:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 # --- The full reader of command lines, with Click: help, completion, every spelling, and words for what is wrong.
 
-EXAMPLES = {"group": "workers", "workload": "web"}
+HELP_WORDS = {"group": {"name": "workers", "members": "machines"}, "workload": {"name": "web", "members": "replicas"}}
 
 Read = tuple[Command, dict[str, Any]]
 
@@ -95,8 +95,7 @@ def _offer(one: Parameter) -> Any:
 def _help(row: Command) -> str:
     """What its function says; with the words in place where several rows have the same function."""
     text = row.load().__doc__ or ""
-    words = {"kind": row.path[0], "command": row.path[-1], "name": EXAMPLES.get(row.path[0], "")}
-    return text.format(**words) if row.fixed else text
+    return text.format(kind=row.path[0], command=row.path[-1], **HELP_WORDS[row.path[0]]) if row.fixed else text
 
 
 class TableCommand(click.Command):
@@ -190,9 +189,9 @@ ASK_S = 0.5
 
 
 def completion(shell: str) -> None:
-    """Print what makes a shell complete skep.
+    """Print the shell completion script.
 
-    Its commands, its options, and the names of what there is.
+    The script completes commands, options, and the names of groups, workloads and clusters.
 
     \b
     Examples:

@@ -47,11 +47,13 @@ class Client:
             _send(connection, write_request(method, path, body))
             status, text = read_answer(connection.recv)
         except TimeoutError as error:
-            raise Failure(f"the server at {self.path} gave no answer within {timeout_s:g} s") from error
+            raise Failure(f"the server at {self.path} did not respond within {timeout_s:g} s") from error
         except OSError as error:
-            raise BrokenOff(f"the server at {self.path} broke off: {error or type(error).__name__}") from error
+            raise BrokenOff(
+                f"lost the connection to the server at {self.path}: {error or type(error).__name__}"
+            ) from error
         except AnswerError as error:
-            raise Failure(f"what answers at {self.path} is no skep server: {error}") from error
+            raise Failure(f"the process at {self.path} is not a skep server: {error}") from error
         finally:
             connection.close()
         return self._read(status, text)
@@ -60,7 +62,7 @@ class Client:
         try:
             connection.connect(str(self.path))
         except PermissionError as error:
-            raise Failure(f"you may not use {self.path}: run this as the user that runs the server") from error
+            raise Failure(f"permission denied for {self.path}: run this as the user that runs the server") from error
         except TimeoutError:
             raise
         except OSError as error:
@@ -73,7 +75,7 @@ class Client:
         try:
             answer = read_json(text)
         except ValueError as error:
-            raise Failure(f"what answers at {self.path} is no skep server (status {status})") from error
+            raise Failure(f"the process at {self.path} is not a skep server (status {status})") from error
         if status >= 400:
             raise Refusal(status, answer if isinstance(answer, dict) else {})
         return answer
@@ -124,7 +126,7 @@ def _configured(config: str) -> str:
     except (FileNotFoundError, NotADirectoryError, PermissionError):
         return ""
     except (OSError, UnicodeDecodeError) as error:
-        raise Failure(f"can't read {config}: {error}; --socket or SKEP_SOCKET names the server's socket") from error
+        raise Failure(f"can't read {config}: {error}; name the socket with --socket or SKEP_SOCKET") from error
     if "socket" not in text:
         return ""
     import tomllib  # noqa: PLC0415 - takes longer to load than all the rest
@@ -132,5 +134,5 @@ def _configured(config: str) -> str:
     try:
         socket = tomllib.loads(text).get("socket", "")
     except tomllib.TOMLDecodeError as error:
-        raise Failure(f"{config} is not TOML: {error}; --socket or SKEP_SOCKET names the server's socket") from error
+        raise Failure(f"{config} is not TOML: {error}; name the socket with --socket or SKEP_SOCKET") from error
     return os.path.expanduser(socket) if isinstance(socket, str) else ""

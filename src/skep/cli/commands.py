@@ -39,7 +39,7 @@ def duration(text: str) -> float:
     """Seconds; ValueError says what is wrong."""
     found_s = seconds(text)
     if found_s is None:
-        raise ValueError(f"{text!r} is no duration: write 90s, 5m or 1h30m")
+        raise ValueError(f"{text!r} is not a duration such as 90s, 5m or 1h30m")
     return found_s
 
 
@@ -49,7 +49,7 @@ def since(text: str) -> tuple[int, float]:
         return int(text), 0.0
     ago_s = seconds(text)
     if ago_s is None:
-        raise ValueError(f"{text!r} is neither an event's number nor a duration such as 10m")
+        raise ValueError(f"{text!r} is neither an event number nor a duration such as 10m")
     return 0, ago_s
 
 
@@ -117,9 +117,9 @@ class Command:
 
 
 CONNECTION = (
-    Parameter("socket", "--socket", metavar="PATH", help="The server's socket. [env: SKEP_SOCKET]"),
-    Parameter("state_dir", "--state-dir", metavar="PATH", help="Where it lies. [env: SKEP_STATE_DIR]"),
-    Parameter("no_color", "--no-color", switch=True, help="No colours. [env: NO_COLOR]"),
+    Parameter("socket", "--socket", metavar="PATH", help="Socket of the server. [env: SKEP_SOCKET]"),
+    Parameter("state_dir", "--state-dir", metavar="PATH", help="State directory of the server. [env: SKEP_STATE_DIR]"),
+    Parameter("no_color", "--no-color", switch=True, help="Disable colours. [env: NO_COLOR]"),
 )
 
 
@@ -137,20 +137,20 @@ DAYS_MAX = 36_500
 
 def count(text: str) -> int:
     """A whole number from 0 on; ValueError says what is wrong."""
-    if not (text.isascii() and text.isdigit()):
-        raise ValueError(f"{text!r} is no whole number from 0 on")
+    if not _is_number(text):
+        raise ValueError(f"{text!r} must be a whole number, 0 or greater")
     return int(text)
 
 
 def days(text: str) -> int:
     """How long a certificate is to last, in days; ValueError says what is wrong."""
-    if not 1 <= count(text) <= DAYS_MAX:
-        raise ValueError(f"{text!r} is not from 1 to {DAYS_MAX} days")
+    if not (_is_number(text) and 1 <= int(text) <= DAYS_MAX):
+        raise ValueError(f"{text!r} must be from 1 to {DAYS_MAX} days")
     return int(text)
 
 
 def _prints(*forms: str) -> Parameter:
-    return Parameter("form", "-o", "--output", choices=forms, help="How to print.")
+    return Parameter("form", "-o", "--output", choices=forms, help="Output format.")
 
 
 PRINTS = _prints("table", "json", "yaml")
@@ -158,14 +158,14 @@ PRINTS_WIDE = _prints("table", "wide", "json", "yaml")
 PRINTS_SPEC = _prints("json", "yaml")
 
 WAITS = (
-    Parameter("wait", "--wait", switch=True, help="Show progress; exit 0 only once all is as wanted."),
+    Parameter("wait", "--wait", switch=True, help="Wait until the change is complete. Exit 1 if it fails."),
     Parameter(
         "timeout_s",
         "--timeout",
         metavar="DURATION",
         convert=duration,
         default=WAIT_S,
-        help="With --wait. [default: 10m]",
+        help="Time limit for --wait. [default: 10m]",
     ),
 )
 FILES = Parameter(
@@ -175,31 +175,31 @@ FILES = Parameter(
     metavar="PATH",
     many=True,
     required=True,
-    help="A file, a folder or - for stdin; may be repeated.",
+    help="Spec file, folder, or - for stdin. May be repeated.",
 )
 FILES_IF_ANY = Parameter(
-    "names", "-f", "--file", metavar="PATH", many=True, help="Also these specs: a file, a folder or -."
+    "names", "-f", "--file", metavar="PATH", many=True, help="Also validate this spec file, folder, or - for stdin."
 )
-ADOPT = Parameter("adopt", "--adopt", switch=True, help="Take over what exists already and is not skep's.")
+ADOPT = Parameter("adopt", "--adopt", switch=True, help="Take over existing containers, services or machines.")
 RESOLVE = Parameter(
     "resolve",
     "--resolve",
     switch=True,
-    help="Look again at what the images of workloads name, and roll if it is another.",
+    help="Resolve image tags again, and roll out if a tag points to a new image.",
 )
-CASCADE = Parameter("cascade", "--cascade", switch=True, help="Also remove what needs it.")
-ORPHAN = Parameter("orphan", "--orphan", switch=True, help="Forget it, and leave its members as they are.")
-WHY = Parameter("why", "--why", metavar="TEXT", default="", help="Why; kept with the revision, for `history`.")
-WHY_TOLD = Parameter("why", "--why", metavar="TEXT", default="", help="Why; told in the events.")
+CASCADE = Parameter("cascade", "--cascade", switch=True, help="Also delete dependent groups and workloads.")
+ORPHAN = Parameter("orphan", "--orphan", switch=True, help="Leave the containers and machines running.")
+WHY = Parameter("why", "--why", metavar="TEXT", default="", help="Reason for the change, for history and events.")
+WHY_TOLD = Parameter("why", "--why", metavar="TEXT", default="", help="Reason, recorded in the events.")
 IF_GENERATION = Parameter(
     "if_generation",
     "--if-generation",
     metavar="N",
     convert=count,
-    help="Only if it is still at this generation; 0: only if it is not there.",
+    help="Fail unless the object is at generation N. Use 0 to require that it does not exist.",
 )
 FOLLOW = Parameter(
-    "follow", "--follow", switch=True, help="Go on with new ones as they happen; with -o json, one on each line."
+    "follow", "--follow", switch=True, help="Keep printing new events. With -o json, one event per line."
 )
 SINCE = Parameter(
     "since",
@@ -207,62 +207,66 @@ SINCE = Parameter(
     metavar="SEQ|DURATION",
     convert=since,
     default=(0, 0.0),
-    help="Only those after this. [default: 0]",
+    help="Show only events after this number, or newer than a duration such as 10m.",
 )
 PLUGINS = Parameter("names", metavar="NAME…", many=True)
 PLUGINS_TO_START = Parameter("names", metavar="NAME… [-- FLAG…]", many=True)
 COUNT = Parameter("count", metavar="COUNT", convert=count)
-TO = Parameter("to", "--to", metavar="GENERATION", convert=count, help="To this one. [default: before the last change]")
+TO = Parameter(
+    "to", "--to", metavar="GENERATION", convert=count, help="Revision to restore. [default: the previous template]"
+)
 FILE = Parameter("file", metavar="FILE")
-FOLDER = Parameter("folder", "--dir", metavar="PATH", help="Where they lie. [default: certs in the state directory]")
-FORCE = Parameter("force", "--force", switch=True, help="In place of what is there.")
+FOLDER = Parameter(
+    "folder", "--dir", metavar="PATH", help="Certificate folder. [default: certs in the state directory]"
+)
+FORCE = Parameter("force", "--force", switch=True, help="Overwrite existing files.")
 SURVIVOR = Parameter(
     "manager",
     "--from",
     metavar="MANAGER",
     default="",
-    help="The manager to go on from; to be named where several are left.",
+    help="Manager to recover from. Required if several are left.",
 )
-CONFIRMED = Parameter("confirmed", "--yes", switch=True, help="Do it. [default: only show what it would do]")
-PRETEND = Parameter("pretend", "--pretend", switch=True, help="Only show what it would do.")
+CONFIRMED = Parameter("confirmed", "--yes", switch=True, help="Perform the recovery. [default: only show the plan]")
+PRETEND = Parameter("pretend", "--pretend", switch=True, help="Show the plan and change nothing.")
 
 SUBMIT = (
     Parameter("source", metavar="FILE|NAME"),
-    Parameter("image", "--image", metavar="IMAGE", help="Without a file: what the containers run."),
-    Parameter("count", "--count", metavar="COUNT", convert=count, help="Without a file: how many. [default: 1]"),
+    Parameter("image", "--image", metavar="IMAGE", help="Image to run. The argument is then a NAME, not a FILE."),
+    Parameter("count", "--count", metavar="COUNT", convert=count, help="Number of replicas. [default: 1]"),
     Parameter(
         "cluster",
         "--cluster",
         metavar="NAME",
         completes="cluster",
-        help="Without a file: where. [default: the only cluster]",
+        help="Cluster to run on. [default: the only cluster]",
     ),
-    Parameter("environment", "--env", metavar="NAME=VALUE", many=True, help="Without a file: a variable of theirs."),
-    Parameter("ports", "--publish", metavar="[PORT:]PORT", many=True, help="Without a file: a port of theirs."),
+    Parameter("environment", "--env", metavar="NAME=VALUE", many=True, help="Environment variable. May be repeated."),
+    Parameter("ports", "--publish", metavar="[PORT:]PORT", many=True, help="Port to publish. May be repeated."),
 )
 
 
 STATE_DIR = Parameter(
-    "folder", "--state-dir", metavar="PATH", help="The state directory. [env: SKEP_STATE_DIR; default: as of serve]"
+    "folder", "--state-dir", metavar="PATH", help="State directory of the server. [env: SKEP_STATE_DIR]"
 )
 
 
 def _days(lasts: int) -> Parameter:
     return Parameter(
-        "days", "--days", metavar="N", convert=days, default=lasts, help=f"How long it is valid. [default: {lasts}]"
+        "days", "--days", metavar="N", convert=days, default=lasts, help=f"Validity in days. [default: {lasts}]"
     )
 
 
 CA_DAYS = _days(3650)
 LEAF_DAYS = _days(365)
 ADDRESSES = Parameter(
-    "addresses", "--address", metavar="IP|DNS", many=True, help="Where else the server is found; may be repeated."
+    "addresses", "--address", metavar="IP|DNS", many=True, help="Additional server address. May be repeated."
 )
-ALSO_CLIENT = Parameter("also_client", "--also-client", switch=True, help="To be shown to other servers, too.")
-ROLES = Parameter("role", "--role", choices=("admin", "viewer"), help="What skep lets its user do.")
-SAME_DAYS = Parameter("days", "--days", metavar="N", convert=days, help="How long each is valid. [default: as before]")
+ALSO_CLIENT = Parameter("also_client", "--also-client", switch=True, help="Also valid as a client certificate.")
+ROLES = Parameter("role", "--role", choices=("admin", "viewer"), help="Permissions of this client certificate.")
+SAME_DAYS = Parameter("days", "--days", metavar="N", convert=days, help="Validity in days. [default: unchanged]")
 CHECK = Parameter(
-    "within_days", "--check", metavar="DAYS", convert=count, help="Exit 1 if one expires within so many days."
+    "within_days", "--check", metavar="DAYS", convert=count, help="Exit 1 if a certificate expires within DAYS."
 )
 
 
@@ -294,9 +298,14 @@ COMMANDS = (
         "wait",
         "wait:wait",
         Parameter("keys", metavar="KEY…", many=True, completes="key"),
-        Parameter("gone", "--gone", switch=True, help="Wait until they are gone; what is not there is."),
+        Parameter("gone", "--gone", switch=True, help="Wait until they are deleted. Missing ones count as deleted."),
         Parameter(
-            "timeout_s", "--timeout", metavar="DURATION", convert=duration, default=WAIT_S, help="[default: 10m]"
+            "timeout_s",
+            "--timeout",
+            metavar="DURATION",
+            convert=duration,
+            default=WAIT_S,
+            help="Time limit. [default: 10m]",
         ),
     ),
     Command(
@@ -385,12 +394,12 @@ COMMANDS = (
 )
 
 SECTIONS = {
-    "group": "Look at groups of machines; commit, scale and remove them.",
-    "workload": "Look at workloads; submit, scale and remove them.",
-    "cluster": "Look at the clusters that workloads run on.",
-    "plugin": "Look at plugins that are programs of their own; start and stop them.",
-    "certs": "Make, renew and list the certificates of servers and those who use them.",
-    "config": "Look at the settings.",
+    "group": "Manage groups of machines.",
+    "workload": "Manage workloads.",
+    "cluster": "Show the clusters that workloads run on.",
+    "plugin": "List, start and stop external plugins.",
+    "certs": "Create, renew and list TLS certificates.",
+    "config": "Validate settings and specs.",
 }
 """What stands before a second word, and what its help says."""
 

@@ -46,7 +46,7 @@ def _encoder() -> Encode | None:
 
 
 def _refuse(value: object) -> object:
-    raise TypeError(f"{type(value).__name__} has no JSON")
+    raise TypeError(f"{type(value).__name__} cannot be converted to JSON")
 
 
 def read_json(text: bytes, scanner: Callable[[], Scan | None] = _scanner) -> Any:
@@ -60,9 +60,9 @@ def read_json(text: bytes, scanner: Callable[[], Scan | None] = _scanner) -> Any
     try:
         value, end = scan(whole, 0)
     except (StopIteration, SystemError) as error:  # the scanner's own error is in `json`, which is not loaded
-        raise ValueError("it is no JSON") from error
+        raise ValueError("invalid JSON") from error
     if end != len(whole):
-        raise ValueError("something stands behind the JSON")
+        raise ValueError("extra data after the JSON value")
     return value
 
 
@@ -118,7 +118,7 @@ def read_answer(receive: Callable[[int], bytes]) -> tuple[int, bytes]:
             raise ValueError
         return int(status), _body(source, dict(map(_header, lines)))
     except ValueError as error:
-        raise AnswerError(str(error) or "it does not speak HTTP") from error
+        raise AnswerError(str(error) or "the response is not HTTP") from error
 
 
 def _header(line: bytes) -> tuple[bytes, bytes]:
@@ -154,14 +154,14 @@ class _Source:
         """What stands before `mark`, which is left behind."""
         while mark not in self._held:
             if len(self._held) > HEAD_BYTES_MAX:
-                raise ValueError("its head has no end")
+                raise ValueError("the response headers are too long")
             self._held += self._more()
         found, _, self._held = self._held.partition(mark)
         return found
 
     def take(self, size: int) -> bytes:
         if size < 0:
-            raise ValueError("it has a negative length")
+            raise ValueError("the response has a negative length")
         parts, held = [self._held], len(self._held)
         while held < size:
             parts.append(self._more())
@@ -179,12 +179,12 @@ class _Source:
     def _more(self) -> bytes:
         more = self._next()
         if not more:
-            raise ConnectionResetError("the answer ended early")
+            raise ConnectionResetError("the response ended early")
         return more
 
     def _next(self) -> bytes:
         more = self._receive(READ_BYTES)
         self._received += len(more)
         if self._received > ANSWER_BYTES_MAX:
-            raise ValueError(f"its answer is longer than {ANSWER_BYTES_MAX >> 20} MiB")
+            raise ValueError(f"the response is longer than {ANSWER_BYTES_MAX >> 20} MiB")
         return more

@@ -51,7 +51,7 @@ def _run(arguments: list[str]) -> int:
     except Exception as error:  # the outermost seam: told in a sentence, and raised for who asks
         if os.environ.get("SKEP_DEBUG"):
             raise
-        sys.stderr.write(f"skep: internal error: {type(error).__name__}: {error}; SKEP_DEBUG=1 shows where\n")
+        sys.stderr.write(f"skep: internal error: {type(error).__name__}: {error}; set SKEP_DEBUG=1 for a traceback\n")
         return INTERNAL
 
 

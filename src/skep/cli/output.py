@@ -47,7 +47,7 @@ def _text(body: Mapping[str, Any]) -> str:
     text = str(body.get("error", "the server gave no reason"))
     if len(faults) < 2:
         return text
-    return f"{len(faults)} faults, nothing was changed:\n{text}"
+    return f"{len(faults)} errors, nothing was changed:\n{text}"
 
 
 # --- Printing: tables for people, JSON and YAML for programs.

@@ -55,7 +55,7 @@ class Plugin:
         try:
             self._ask()
         except (ConnectionRefusedError, FileNotFoundError):
-            self.state, self.detail = STALE, "nobody listens there"
+            self.state, self.detail = STALE, "no process is listening"
         except TimeoutError:
             self.detail = f"no answer within {ASK_S:g} s"
         except (OSError, AnswerError, ValueError) as error:
@@ -75,7 +75,7 @@ class Plugin:
             if kinds is not None:
                 self.state, self.kinds = ANSWERING, kinds
                 return
-        self.detail = "what answers is no plugin"
+        self.detail = "the process is not a plugin"
 
     def _connected(self) -> socket:
         family, where = self._where()
@@ -171,10 +171,10 @@ TAIL_BYTES = 2000
 
 
 def listed(form: str) -> None:
-    """List the plugins that are programs of their own: who answers on each socket, and what it is.
+    """List external plugins with their state and interfaces.
 
-    Their sockets are in the folder that INFRAKIT_PLUGINS_DIR names, else in ~/.infrakit/plugins. What `skep serve`
-    has built in needs no socket.
+    Plugin sockets are in $INFRAKIT_PLUGINS_DIR, by default ~/.infrakit/plugins. Plugins that are built into `skep
+    serve` need no socket.
 
     \b
     Examples:
@@ -206,10 +206,10 @@ def plugins(found: Iterable[Plugin]) -> Table:
 
 
 def started(names: tuple[str, ...], flags: tuple[str, ...]) -> None:
-    """Start programs that are plugins, each in the background with a log of its own, and wait until they answer.
+    """Start plugins in the background.
 
-    NAME is that of the socket: `infrakit-NAME` is run, and `infrakit-group-default` for `group`. It gets the flags
-    behind `--`, and this environment. One that answers already is left as it is.
+    Runs `infrakit-NAME` (`infrakit-group-default` for `group`) and waits until it responds on the socket NAME. The
+    program gets the flags after `--`, your environment and its own log file. Running plugins are left alone.
 
     \b
     Examples:
@@ -218,18 +218,18 @@ def started(names: tuple[str, ...], flags: tuple[str, ...]) -> None:
     """
     wanted = _checked(names)
     if flags and len(wanted) > 1:
-        raise Failure(f"flags are those of one program: start {', '.join(wanted)} one by one")
+        raise Failure(f"flags can be passed to only one plugin: start {', '.join(wanted)} one by one")
     if any(flag.partition("=")[0] == "--name" for flag in flags):
-        raise Failure("--name is what is started: give it before the flags, as NAME")
+        raise Failure("--name cannot be passed as a flag: use `skep plugin start NAME`")
     folder = plugins_folder()
     begun = [_Start(folder, name, flags) for name in wanted]
     _all([one.wait for one in begun])
 
 
 def stopped(names: tuple[str, ...]) -> None:
-    """Stop plugins: each gets SIGTERM, and is waited for until its socket is gone.
+    """Stop plugins.
 
-    A socket that nobody listens on any more is removed.
+    Sends SIGTERM to each plugin and waits until its socket is gone. A stale socket is removed.
 
     \b
     Example:
@@ -306,14 +306,14 @@ class _Start:
             raise Failure(self._fault)
         if self._before is not None:
             kept = ", with the flags that it was started with" if self._flags else ""
-            return f"{self._name} answers already, as process {self._before.pid}{kept}"
+            return f"{self._name} is already running as process {self._before.pid}{kept}"
         end_s = time.monotonic() + START_S
         while not self._is_ours(self._answering()):
             if os.waitpid(self._pid, os.WNOHANG)[0]:
-                raise Failure(f"{self._name} ended before it answered:\n{self._said()}")
+                raise Failure(f"{self._name} exited during startup:\n{self._said()}")
             if time.monotonic() > end_s:
                 raise Failure(
-                    f"{self._name} (process {self._pid}) gives no answer after {START_S:g} s: see {self._log}"
+                    f"{self._name} (process {self._pid}) did not respond within {START_S:g} s: see {self._log}"
                 )
             time.sleep(LOOK_S)
         return f"started {self._name} as process {self._pid}; its log is {self._log}"
@@ -330,7 +330,7 @@ class _Start:
         with open(self._log, "rb") as file:
             file.seek(self._from)
             text = file.read().strip()
-        return text[-TAIL_BYTES:].decode(errors="replace") or "(it said nothing)"
+        return text[-TAIL_BYTES:].decode(errors="replace") or "(no output)"
 
 
 def _program(name: str) -> str:
@@ -354,9 +354,9 @@ def _stop(folder: str, name: str) -> str:
     if found.state == STALE:
         if _mark(found) == mark:
             os.unlink(found.address)
-        return f"removed the socket of {name}, on which nobody listened"
+        return f"removed the stale socket of {name}"
     if found.pid <= 0:
-        raise Failure(f"who listens on {found.address} is hidden from here: stop it where it runs")
+        raise Failure(f"cannot identify the process that listens on {found.address}: stop it manually")
     from signal import SIGTERM  # noqa: PLC0415 - brings much, and a listing needs none of it
 
     try:
@@ -364,11 +364,11 @@ def _stop(folder: str, name: str) -> str:
     except ProcessLookupError:
         pass
     except PermissionError as error:
-        raise Failure(f"you may not stop {name}, process {found.pid}: it is another user's") from error
+        raise Failure(f"cannot stop {name}: process {found.pid} belongs to another user") from error
     end_s = time.monotonic() + STOP_S
     while _mark(found) == mark:
         if time.monotonic() > end_s:
-            raise Failure(f"{name}, process {found.pid}, is still there {STOP_S:g} s after it was told to stop")
+            raise Failure(f"{name}, process {found.pid}, is still running {STOP_S:g} s after SIGTERM")
         time.sleep(LOOK_S)
     return f"stopped {name}, process {found.pid}"
 

@@ -30,10 +30,9 @@ def listed(client: Client, kind: str, form: str) -> None:
 
 
 def described(client: Client, kind: str, name: str, form: str) -> None:
-    """Show all about a {kind}.
+    """Show the status of a {kind} in detail.
 
-    Its state and why, its conditions, and each of its members: where and how it is, how often those before it ended and
-    why, what comes next and when.
+    Shows the state and the conditions. For each member, shows the node, state, restarts, next action and last error.
 
     \b
     Example:
@@ -52,7 +51,7 @@ def description(view: View, whole: Callable[[Table], list[str]]) -> list[str]:
 
 
 def inspected(client: Client, kind: str, name: str, form: str) -> None:
-    """Print the spec of a {kind} as it was stored.
+    """Print the stored spec of a {kind}.
 
     \b
     Examples:
@@ -73,9 +72,9 @@ def scaled(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Change how many members a {kind} has.
+    """Set the number of {members} in a {kind}.
 
-    And nothing else of it: also while its roll-outs are paused.
+    The rest of the spec stays the same. Scaling also works while rollouts are paused.
 
     \b
     Example:
@@ -86,7 +85,7 @@ def scaled(
 
 
 def retried(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
-    """Try again at once what was given up, or waits ever longer.
+    """Retry a failed {kind} now and reset its back-off.
 
     \b
     Example:
@@ -98,7 +97,7 @@ def retried(client: Client, kind: str, name: str, why: str, wait: bool, timeout_
 def revisions(client: Client, kind: str, name: str, form: str) -> None:
     """List the revisions of a {kind}.
 
-    Newest first: when it was changed, what of it, why and by whom.
+    Shows the time, changes, reason and author of each revision, newest first.
 
     \b
     Example:
@@ -109,20 +108,21 @@ def revisions(client: Client, kind: str, name: str, form: str) -> None:
 
 
 def paused(client: Client, kind: str, name: str, why: str, form: str) -> None:
-    """Stop roll-outs of a {kind}.
+    """Pause the rollouts of a {kind}.
 
-    What fails is still replaced, as it was before, and the count can be changed. What is applied meanwhile waits.
+    Failed {members} are still replaced, from the previous template, and you can still scale. Other changes wait until
+    you resume.
 
     \b
     Example:
-      skep {kind} {command} {name} --why "4 looks slow"
+      skep {kind} {command} {name} --why "the new version is slow"
     """
     change = client.post(asked(path_of(kind, name) + "/pause", why))
     report_changes(client, [change], False, 0.0, form)
 
 
 def resumed(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
-    """Let roll-outs of a {kind} go on.
+    """Resume the rollouts of a {kind}.
 
     \b
     Example:
@@ -142,15 +142,15 @@ def rolled_back(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Make a {kind} as it was in an older revision.
+    """Roll a {kind} back to an earlier revision.
 
-    All of it but the count, which stays as it is now; without --to, as before the last change that was not undone by
-    itself. What changes is told. It is a new revision; history tells of the older ones.
+    Applies the earlier spec as a new revision, but keeps the current number of {members}. Without --to, undoes the last
+    change that skep has not already rolled back. `skep {kind} history` lists the revisions.
 
     \b
     Examples:
       skep {kind} {command} {name} --wait
-      skep {kind} {command} {name} --to 3 --why "4 loses orders"
+      skep {kind} {command} {name} --to 3 --why "revision 4 loses orders"
     """
     body = reasoned({} if to is None else {"to": to}, why, if_generation)
     change = client.post(path_of(kind, name) + "/rollback", body)
@@ -158,9 +158,9 @@ def rolled_back(
 
 
 def freed(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
-    """Forget a {kind} and leave its members as they are.
+    """Stop managing a {kind} and leave it running.
 
-    Nobody keeps them from then on. Applied again, it goes on with them.
+    The {members} stay as they are. Apply the spec again to take them back.
 
     \b
     Example:
@@ -180,7 +180,7 @@ def removed(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Remove a {kind} and all its members.
+    """Delete a {kind} and all its {members}.
 
     \b
     Example:
@@ -202,7 +202,7 @@ def full_key(client: Client, text: str) -> str:
         return whole_key(text)
     found = key_named(_views(client), text)
     if not found:
-        raise Failure(f"nothing is named {text}; `skep status` lists all that there is")
+        raise Failure(f"no group or workload is named {text}; list them with `skep status`")
     return found
 
 
@@ -210,7 +210,7 @@ def key_named(views: Iterable[View], name: str) -> str:
     """The key that has this name, empty where none has. Failure: two have."""
     found = [str(view["key"]) for view in views if view["name"] == name]
     if len(found) > 1:
-        raise Failure(f"{name} may be {' or '.join(found)}: write which")
+        raise Failure(f"{name} is ambiguous: use {' or '.join(found)}")
     return found[0] if found else ""
 
 
@@ -218,7 +218,7 @@ def whole_key(text: str) -> str:
     """A key that was written whole; Failure: it is none."""
     kind, _, name = text.partition("/")
     if kind not in {"group", "workload"} or not name:
-        raise Failure(f"{text} is no key: write group/ID or workload/NAME")
+        raise Failure(f"{text} is not a valid key: use group/ID or workload/NAME")
     return text
 
 

@@ -31,7 +31,9 @@ def flags() -> list[click.Parameter]:
 
 
 def _metavar(setting: Any) -> str:
-    return str(setting.unit if setting.repeated else setting.type.__name__.upper())
+    if setting.choices:
+        return f"[{'|'.join(setting.choices)}]"
+    return {int: "N", float: "SECONDS"}.get(setting.type) or str(setting.unit.upper())
 
 
 def _help(setting: Any) -> str:
@@ -41,9 +43,10 @@ def _help(setting: Any) -> str:
 
 
 def serve(**flags: Flag) -> None:
-    """Run the controller until stopped.
+    """Run the skep server.
 
-    It keeps everything as it was applied. A second one on the same state directory is refused, and told who holds it.
+    The server keeps groups and workloads in line with their specs, and serves the API that the other commands use. Only
+    one server can use a state directory at a time.
 
     \b
     Examples:
@@ -74,10 +77,10 @@ DEFAULT = "default"
 
 
 def check(names: tuple[str, ...], form: str, **flags: Flag) -> None:
-    """Check the settings that `serve` would run with, and with -f also specs. Changes nothing.
+    """Validate the server's settings, and specs with -f.
 
-    Every fault is told at once, and it exits 1. Else it shows what was set and where; -o wide shows all settings.
-    Specs are read here, and by the server where one answers: it also knows what the plugins take.
+    Changes nothing. If there are errors, prints them all and exits 1. Otherwise lists the settings that you set and
+    their sources; -o wide adds the defaults. If a server is running, it also validates the specs with their plugins.
 
     \b
     Examples:
@@ -89,7 +92,7 @@ def check(names: tuple[str, ...], form: str, **flags: Flag) -> None:
     settings = _tried(lambda: settings_of(flags), faults)
     keys, asked = _checked_specs(names, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
-        raise Failure("\n".join(([f"{len(faults)} faults:"] if len(faults) > 1 else []) + faults))
+        raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
     rows = _origins(settings, flags)
     found = {
         "settings": [{"name": name, "value": value, "from": origin} for name, value, origin in rows],
@@ -168,11 +171,11 @@ def _shown(value: object) -> str:
 
 
 def _lines(rows: list[tuple[str, str, str]], keys: list[str], asked: bool) -> list[str]:
-    lines = show(Table(("SETTING", "VALUE", "FROM"), tuple(rows)), "The settings are fine: all are defaults.")
+    lines = show(Table(("SETTING", "VALUE", "FROM"), tuple(rows)), "The settings are valid: all are defaults.")
     if not keys:
         return lines
-    by = "" if asked else " as far as can be told without a server"
-    return [*lines, "", f"The specs are fine{by}: {', '.join(keys)}."]
+    by = "" if asked else " (no server is running, so plugins did not check them)"
+    return [*lines, "", f"The specs are valid{by}: {', '.join(keys)}."]
 
 
 # --- `systemd-unit`: what makes skep start with its host.
@@ -183,7 +186,7 @@ UNIT = """\
 Description=skep keeps Docker Swarms and containers as they are described
 Wants=network-online.target
 After=network-online.target docker.service
-# It waits for what is not there yet, as often as it takes.
+# Never stop restarting: the engine or the network may come up late.
 StartLimitIntervalSec=0
 
 [Service]
@@ -206,10 +209,10 @@ OF_OTHERS = ("DOCKER_CONFIG", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PA
 
 
 def systemd_unit(**flags: Flag) -> None:
-    """Print a systemd unit that runs `skep serve` with these flags from boot on.
+    """Print a systemd unit that runs `skep serve` at boot.
 
-    The flags are checked as `serve` does it, and those that were given are in the unit. The environment is not: what it
-    says now counts for the check alone, and what it sets is told on standard error.
+    The flags that you pass are validated and written into the unit. Environment variables are not copied: the command
+    prints a warning for each one that affects the server.
 
     \b
     Examples:
@@ -229,10 +232,10 @@ def systemd_unit(**flags: Flag) -> None:
             words += [setting.flag, _from_anywhere(one, setting.unit)]
     own = {row.env: row.flag for row in SETTINGS if row.name not in values}
     instead = own | ({} if settings.engine else dict.fromkeys(CHOOSES_ENGINE, "--engine"))
-    instead |= {name: f"a line Environment={name}=… in it" for name in OF_OTHERS}
-    for name, would_be in instead.items():
+    instead |= {name: f"the line Environment={name}=…" for name in OF_OTHERS}
+    for name, remedy in instead.items():
         if os.environ.get(name):
-            sys.stderr.write(f"skep: {name} is set here and not in the unit; {would_be} would be\n")
+            sys.stderr.write(f"skep: {name} is set here but is not copied to the unit; add {remedy}\n")
     target = "multi-user.target" if settings.state_dir == Path("/var/lib/skep") else "default.target"
     say(*UNIT.format(command=" ".join(map(quoted, words)), target=target).splitlines())
 
@@ -256,11 +259,11 @@ def quoted(word: str) -> str:
 
 
 def down(form: str, **flags: Flag) -> None:
-    """Remove all that is this controller's.
+    """Remove everything that this controller created.
 
-    Every machine, network, volume, container and service is found by its labels, on this host's engine and on the
-    clusters of the settings, and all specs are forgotten. Nothing is removed while one of the engines is silent.
-    Refused while a server runs on the state directory, for it would make them again.
+    Removes its machines, networks, volumes, containers and services from this host's engine and from the clusters in
+    the settings, and deletes all specs. Objects are found by their labels. Stop the server first. If any engine is
+    unreachable, nothing is removed.
 
     \b
     Example:

@@ -22,7 +22,9 @@ if TYPE_CHECKING:
 
 
 def cluster_ls(client: Client, form: str) -> None:
-    """List all clusters: those of the settings, and those that groups of managers form.
+    """List all clusters.
+
+    A cluster is either declared in the settings or formed by a group of managers.
 
     \b
     Examples:
@@ -30,12 +32,12 @@ def cluster_ls(client: Client, form: str) -> None:
       skep cluster ls -o json
     """
     views = client.get("/v1/clusters")
-    nothing = "There are no clusters: name one to `skep serve` with --cluster NAME=URL, or apply a group of managers."
+    nothing = "There are no clusters: add one with `skep serve --cluster NAME=URL`, or apply a group of managers."
     emit(views, form, lambda: show(clusters(views), nothing))
 
 
 def cluster_describe(client: Client, name: str, form: str) -> None:
-    """Show all about a cluster: what kind it is, and each of its engines.
+    """Show a cluster and its engines.
 
     \b
     Example:
@@ -54,12 +56,13 @@ RECOVER_S = 120.0
 
 
 def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, form: str) -> None:
-    """Go on with a Swarm that has lost most of its managers.
+    """Recover a Swarm that has lost its quorum.
 
-    Without a majority of its managers a Swarm can't be changed, though its containers run. Start the lost managers if
-    their disks are still there: then it goes on by itself. If they are gone for good, this makes one that is left the
-    only manager, and its group makes new ones. Only shows what it would do, unless --yes is given. Refused while the
-    Swarm has a majority.
+    A Swarm accepts no changes without a majority of its managers, though its containers keep running. If the lost
+    managers still have their disks, start them instead: the Swarm then recovers by itself.
+
+    This command makes one surviving manager the only manager. Its group then creates new ones. Without --yes, it only
+    shows the plan. It fails if the Swarm still has a quorum.
 
     \b
     Examples:
@@ -74,16 +77,16 @@ def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, 
 def _recovery(view: View) -> list[str]:
     cluster, manager, group = plain(view["cluster"]), plain(view["manager"]), plain(view["group"])
     if view["recovered"]:
-        then = f"{group} makes new managers: skep wait {group}" if group else JOIN_BY_HAND
-        return [f"The Swarm {cluster} goes on from {manager}. {then}"]
+        then = f"{group} creates new managers: skep wait {group}" if group else JOIN_BY_HAND
+        return [f"The Swarm {cluster} was recovered from {manager}. {then}"]
     return [
-        f"The Swarm {cluster} has lost the majority of its {view['managers']} managers. It would go on from {manager}:",
-        f"- {f'{group} makes new managers, one after the other' if group else JOIN_BY_HAND}",
-        "- workers, services, networks, secrets and configs stay, and containers on workers run on",
+        f"The Swarm {cluster} has lost the majority of its {view['managers']} managers. Recovery from {manager}:",
+        f"- {f'{group} creates new managers, one after the other' if group else JOIN_BY_HAND}",
+        "- workers, services, networks, secrets and configs stay, and containers on workers keep running",
         f"- containers of services on {manager} are replaced",
         f"- the last changes are lost if {manager} did not receive them",
-        "If a lost manager still has its disk, start its machine instead: the Swarm then goes on by itself.",
-        f"Nothing was changed. To do it: skep recover {cluster} --from {manager} --yes",
+        "If a lost manager still has its disk, start its machine instead: the Swarm then recovers by itself.",
+        f"Nothing was changed. To recover, run: skep recover {cluster} --from {manager} --yes",
     ]
 
 
@@ -117,7 +120,7 @@ def state_of(view: View) -> str:
     return "unknown"
 
 
-PARTITIONED = "most engines are silent at once: rather the network is cut, so nobody new is declared lost"
+PARTITIONED = "most engines became unreachable at once; assuming a network partition, so no more are declared lost"
 
 
 def _description(view: View) -> list[str]:
@@ -158,7 +161,7 @@ LISTEN_S = 25.0
 
 
 def events(client: Client, follow: bool, since: tuple[int, float], form: str) -> None:
-    """List what was decided and done, oldest first.
+    """List events, oldest first.
 
     \b
     Examples:
@@ -170,14 +173,14 @@ def events(client: Client, follow: bool, since: tuple[int, float], form: str) ->
         _follow(client, "", since, form)
         return
     found = _read(client, "", since)
-    emit(found, form, lambda: show(tables.events(found), "Nothing has been done since then."))
+    emit(found, form, lambda: show(tables.events(found), "No events found."))
 
 
 def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form: str) -> None:
-    """Tell what skep decided, and why.
+    """Show skep's decisions and their reasons.
 
-    A line for each decision about a group or workload, oldest first; without KEY, about all of them. What the
-    containers themselves say, `docker logs` tells.
+    Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, or a unique name. For the
+    output of containers, use `docker logs`.
 
     \b
     Examples:
@@ -244,9 +247,9 @@ IMAGE_S = 900.0
 
 
 def status(client: Client, form: str) -> None:
-    """Show every group and workload.
+    """Show the status of all groups and workloads.
 
-    Also who answers and, with -o wide, all machines; describe shows the containers of a workload.
+    With -o wide, also lists all machines. To list the containers of a workload, use `skep workload describe`.
 
     \b
     Examples:
@@ -264,7 +267,7 @@ def _status_lines(found: View, wide: bool) -> list[str]:
     engine = server["engine"] or "none on this host"
     head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", ""]
     if not views:
-        return [*head, "Nothing is wanted yet: say what, with `skep apply -f FILE`."]
+        return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`."]
     lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]
     members = tables.members(views)
     return [*lines, "", *show(members)] if wide and members.rows else lines
@@ -286,10 +289,10 @@ def version(client: Client, form: str) -> None:
 
 
 def image(client: Client, which: str, form: str) -> None:
-    """Make an image that needs no registry.
+    """Build the node or example image without a registry.
 
-    It is made on this host's engine. `node` is what a machine runs: a Docker Engine.
-    `example` is the web server of the examples.
+    The image is built on this host's engine. `node` is the image for machines and contains a Docker Engine. `example`
+    is the web server that the examples use.
 
     \b
     Example:

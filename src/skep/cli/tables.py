@@ -38,20 +38,20 @@ FINAL = ("Refused", "Failed", "Paused")
 
 
 ADVICE = {
-    "Unreachable": "see that its plugin (skep plugin ls), machines and engines run (skep cluster ls): skep goes on by "
-    "itself as soon as they answer, of a Swarm's managers a majority. If most of them are gone for good, `skep recover "
-    "CLUSTER` goes on from one that is left",
-    "Conflict": "remove what has the name, or give another one; what was made for this, apply --adopt takes over",
-    "Restricted": "see why so many are unhealthy at once: as soon as fewer are, the others are replaced",
-    "Refused": "apply a spec that the reason allows",
-    "Paused": "resume it, or go back with rollback",
-    "Failed": "apply another spec, or try this one again with retry",
-    "CrashLooping": "see why it ends: `docker logs` of a container that ended, on its engine, and `skep logs KEY`",
-    "Failing": "mend what the reason names; retry tries it at once",
+    "Unreachable": "Check that the plugin (`skep plugin ls`), the machines and the engines (`skep cluster ls`) are "
+    "running. skep continues when they respond. A Swarm needs a majority of its managers: if they are permanently "
+    "lost, use `skep recover CLUSTER`.",
+    "Conflict": "Remove the other object, rename this one, or take the other over with `skep apply --adopt`.",
+    "Restricted": "Find out why so many members are unhealthy. skep resumes replacing them when fewer are.",
+    "Refused": "Fix the problem named above and apply the spec again.",
+    "Paused": "Continue with `skep {kind} resume {name}`, or undo with `skep {kind} rollback {name}`.",
+    "Failed": "Apply a corrected spec, or try this one again with `skep {kind} retry {name}`.",
+    "CrashLooping": "Run `docker logs` for an exited container on its engine, and `skep logs {kind}/{name}`.",
+    "Failing": "Fix the problem named above. To skip the back-off, run `skep {kind} retry {name}`.",
 }
 """What a user may do about it, by the word of a state."""
 
-AFTER_FAILURE = "apply another spec, or go back with rollback; resume and retry try the same once more"
+AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. To try again, use `resume` or `retry`."
 """Of a pause that skep made of a roll that failed."""
 
 
@@ -72,7 +72,7 @@ def state_of(view: View) -> State:
     """Ready only when the controller has acted on the newest generation and all is as wanted (W50, W51)."""
     if view["observedGeneration"] < view["generation"]:
         failures = (c["message"] for c in view["conditions"] if c["reason"] in ("LookFailed", "SpecUnreadable"))
-        detail = next(failures, f"generation {view['generation']} is not looked at yet")
+        detail = next(failures, f"generation {view['generation']} is not reconciled yet")
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
         return State("Ready", _went_back(view))
@@ -84,6 +84,8 @@ def state_of(view: View) -> State:
                 if not view["paused"]:
                     continue  # it was resumed, and nobody has looked at it since
                 return State("Paused", plain(condition["message"]))
+            if condition["reason"] == "RevisionFailed":  # avoids "Failed: RevisionFailed: this release failed"
+                return State(word, f"{_words('', condition['message'])} [RevisionFailed]")
             reason = "" if word in {*TOLD_BY_MESSAGE, condition["reason"]} else condition["reason"]
             return State(word, _words(reason, condition["message"]))
     return State("Removing" if view["removed"] else "Progressing", _activity(view, found.get("Progressing")))
@@ -92,13 +94,14 @@ def state_of(view: View) -> State:
 def advice(view: View) -> str:
     """What a user may do about the state of a key; empty where there is nothing to be done."""
     word = state_of(view).word
-    return AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
+    text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
+    return text.format_map(view)
 
 
 def _went_back(view: View) -> str:
     """What was asked for last and is not what runs, for skep went back from it (W47); empty where it is."""
     told = (c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"])
-    return plain(next((f"went back: {message}" for message in told), ""))
+    return plain(next((f"rolled back: {message}" for message in told), ""))
 
 
 def _activity(view: View, progressing: View | None) -> str:
@@ -222,7 +225,7 @@ def _next(member: View, view: View) -> str:
     """What is done with it now, and what comes next. What all of them wait for stands in a condition above them."""
     coming = member["next"]
     if coming.startswith("waits: ") and _is_told(coming, view):
-        coming = "waits, as told above"
+        coming = "waiting (see conditions)"
     if coming and member["nextInSeconds"] >= 0:
         coming += f" {soon(member['nextInSeconds'], member['nextAtSeconds'])}"
     return "; ".join(text for text in (member["doing"], coming) if text)

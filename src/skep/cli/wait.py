@@ -146,7 +146,7 @@ def rival(history: Sequence[Revision], generation: int, *, count: bool = False, 
     *_, found = takewhile(lambda revision: _result(revision, count) == _result(newer[0], count), newer)
     what = "removed" if found["removed"] else "applied again" if gone else "replaced"
     why = f": {plain(found['why'])}" if found["why"] else ""
-    return f"{what} by generation {found['generation']} of {found['who']}, {moment(found['whenSeconds'])}{why}"
+    return f"{what} by generation {found['generation']} from {found['who']}, {moment(found['whenSeconds'])}{why}"
 
 
 def _is_release(history: Sequence[Revision], own: Revision) -> bool:
@@ -176,7 +176,7 @@ OUTAGE_S_MAX = 10.0
 """A server that restarts is back by then; after that, waiting on tells nobody anything."""
 
 
-BRIEF = "for too short a time to be sure of it"
+BRIEF = "checking that it stays up"
 """As wanted, but what can't run at all is that, too, between its start and its end (W54)."""
 
 
@@ -218,9 +218,10 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
             if all(line.done for line in lines):
                 return
             if any(line.failed for line in lines):
-                raise Failure(_complaint([line for line in lines if line.failed], "failed"))
+                raise Failure("\n".join(_failure(line) for line in lines if line.failed))
             if time.monotonic() >= deadline_s:
-                raise Failure(_complaint([one for one in lines if not one.done], f"not done after {age(timeout_s)}"))
+                late = (f"{line.key} not done after {age(timeout_s)}: {line.text}" for line in lines if not line.done)
+                raise Failure("\n".join(late))
             time.sleep(POLL_S)
 
 
@@ -293,19 +294,20 @@ def views_of(client: Client) -> dict[str, View]:
     return {view["key"]: view for view in (*status["groups"], *status["workloads"])}
 
 
-def _complaint(lines: Sequence[Line], what: str) -> str:
-    return "\n".join(f"{line.key} {what}: {line.text}" for line in lines)
+def _failure(line: Line) -> str:
+    if line.word == "Failed":  # the detail already names the failure
+        return f"{line.key} ({line.ready} ready): {line.detail}"
+    return f"{line.key} failed: {line.text}"
 
 
 # --- `wait`: until what is named is as wanted, whoever changed it.
 
 
 def wait(client: Client, keys: tuple[str, ...], gone: bool, timeout_s: float) -> None:
-    """Wait until all is as wanted.
+    """Wait until groups and workloads are ready.
 
-    Groups and workloads that are being removed are waited for until they are gone. A KEY is group/ID or
-    workload/NAME, or the name alone where it can't mean two. Exits 0 only when all are as wanted or gone; else 1, with
-    what is in the way.
+    KEY is group/ID, workload/NAME, or a unique name. If an object is being deleted, waits until it is gone. Exits 0 on
+    success. On failure or timeout, prints the reason and exits 1.
 
     \b
     Examples:
@@ -322,5 +324,5 @@ def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list
         return [Goal(key, 0, gone=True) for key in named]
     missing = [key for key in named if key not in views]
     if missing:
-        raise Failure(f"there is no {', no '.join(missing)}; to wait until a removal is over, add --gone")
+        raise Failure(f"there is no {', no '.join(missing)}; to wait for a deletion, add --gone")
     return [Goal(key, views[key]["generation"], gone=views[key]["removed"]) for key in named]

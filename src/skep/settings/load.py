@@ -113,7 +113,7 @@ def _checked(name: str, one: _Read[str], faults: list[Fault]) -> _Read[tuple[str
     shown = tuple(map(without_password, endpoints))
     faulty = [(at, fault) for at, word in enumerate(endpoints) if (fault := endpoint_fault(word))]
     wrong = [one.given.fault(f"{name}: {shown[at]!r}: {fault}") for at, fault in faulty]
-    wrong += [one.given.fault(f"{name}: {shown[first]} is there twice") for _, first in duplicates(endpoints)]
+    wrong += [one.given.fault(f"{name}: {shown[first]} is listed twice") for _, first in duplicates(endpoints)]
     if message := name_fault(name):
         wrong.append(one.given.fault(f"the name {name!r} {message}"))
     faults += wrong
@@ -142,8 +142,8 @@ def _tables(table: Given | None, faults: list[Fault]) -> dict[str, _Read[Mapping
 
 def _unknown_cluster_key(key: str, given: Given) -> Fault:
     close = get_close_matches(key.lower().replace("-", "_"), _KEYS, n=1)
-    hint = f"; did you mean {close[0]}?" if close else f": it takes {', '.join(_KEYS)}"
-    return Fault(f"is no setting of a cluster{hint}", f"{given.place}.{key}", given.file)
+    hint = f"; did you mean {close[0]}?" if close else f"; valid settings: {', '.join(_KEYS)}"
+    return Fault(f"unknown cluster setting{hint}", f"{given.place}.{key}", given.file)
 
 
 def _endpoints_of_tables(
@@ -157,7 +157,7 @@ def _endpoints_of_tables(
         if isinstance(endpoints, list) and endpoints and all(isinstance(word, str) for word in endpoints):
             found[name] = _Read(",".join(endpoints), given)
         else:
-            faults.append(given.fault('must be a list of URLs, as ["tcp://10.0.0.1:2376"]'))
+            faults.append(given.fault('must be a list of URLs, such as ["tcp://10.0.0.1:2376"]'))
     return found
 
 
@@ -184,7 +184,7 @@ def _of_table(one: _Read[Mapping[str, object]], faults: list[Fault]) -> TlsFiles
     if "cert_path" not in paths:
         return _explicit(paths, one.given, faults)
     path, given = paths.pop("cert_path")
-    faults += [other.fault("can't stand beside cert_path") for _, other in paths.values()]
+    faults += [other.fault("cannot be combined with cert_path") for _, other in paths.values()]
     return _in_folder(path, given, faults)
 
 
@@ -195,7 +195,7 @@ def _explicit(paths: Mapping[str, tuple[Path, Given]], at: Given, faults: list[F
     faults += [given.fault(f"there is no file {path}") for path, given in paths.values() if not _is_file(path)]
     ca, cert, key = (str(paths[name][0]) if name in paths else "" for name in _FILE_KEYS)
     if bool(cert) != bool(key):
-        faults.append(at.fault("tlscert and tlskey belong together: one of them is missing"))
+        faults.append(at.fault("tlscert and tlskey must be set together"))
     return TlsFiles(ca, cert, key)
 
 
@@ -203,9 +203,9 @@ def _in_folder(folder: Path, given: Given, faults: list[Fault]) -> TlsFiles:
     """Those that are there, as docker's client takes DOCKER_CERT_PATH."""
     there = [name for name in _FOLDER_FILES if _is_file(folder / name)]
     if not there:
-        faults.append(given.fault(f"{folder} holds no ca.pem, cert.pem and key.pem that can be seen"))
+        faults.append(given.fault(f"{folder} contains no accessible ca.pem, cert.pem or key.pem"))
     elif len({"cert.pem", "key.pem"} & set(there)) == 1:
-        faults.append(given.fault(f"{folder} holds one of cert.pem and key.pem; they belong together"))
+        faults.append(given.fault(f"{folder} contains only one of cert.pem and key.pem; both are needed"))
     ca, cert, key = (str(folder / name) if name in there else "" for name in _FOLDER_FILES)
     return TlsFiles(ca, cert, key)
 
@@ -231,7 +231,7 @@ def _tls(
         elif name in endpoints:
             spoken = tuple(word for word in endpoints[name].value if word.startswith(("tcp://", "https://")))
             if not spoken:
-                faults.append(one.given.fault(f"no endpoint of {name} is tcp:// or https://: TLS files are of no use"))
+                faults.append(one.given.fault(f"{name} has TLS files but no tcp:// or https:// endpoint"))
             yield ClusterTls(name, one.value, spoken)
 
 
@@ -242,7 +242,9 @@ def _quarrels(tls: Sequence[ClusterTls], files: Mapping[str, _Read[TlsFiles]]) -
         for endpoint in one.endpoints:
             other = first.setdefault(endpoint, one)
             if other.files != one.files:
-                yield files[one.cluster].given.fault(f"{endpoint} has other TLS files in the cluster {other.cluster}")
+                yield files[one.cluster].given.fault(
+                    f"{endpoint} has different TLS files in the cluster {other.cluster}"
+                )
 
 
 # --- Where the API listens besides its socket: what is refused, and where the TLS files are.
@@ -272,10 +274,10 @@ def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) ->
             yield fault_at(given, name, message)
     missing = [name for name in TLS_FILES if not values[name]]
     if values["tls_listen"] and missing:
-        yield fault_at(given, "tls_listen", f"needs {', '.join(missing)}: skep certs makes such files")
+        yield fault_at(given, "tls_listen", f"needs {', '.join(missing)}: create the files with `skep certs`")
     if not values["tls_listen"]:
         for name in (name for name in TLS_FILES if name not in missing):
-            yield fault_at(given, name, "is of no use without tls_listen")
+            yield fault_at(given, name, "requires tls_listen")
 
 
 def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) -> str:
@@ -284,7 +286,7 @@ def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) ->
         port = address_of(address)[1]
     except ValueError as error:
         return str(error)
-    return "" if port else "must be HOST:PORT with a port from 1 on: nobody would know which was free"
+    return "" if port else "must be HOST:PORT with a port from 1 to 65535"
 
 
 # --- Flags, environment and file to settings: who wins, and what is refused.
@@ -292,6 +294,7 @@ def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) ->
 _MACHINE_SOCKET: Final = "/m/0123456789ab/e.sock"
 """Below the state directory, the longest path of a socket: the engine of a machine."""
 
+_NAME_RULE = "must be 1 to 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit"
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?")
 
 
@@ -375,11 +378,11 @@ def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fau
 
 def _unknown(name: str, allowed: set[str], config: Path) -> Fault:
     if name in _BEFORE_THE_FILE:
-        return Fault("says where this file is and can't stand in it", name, str(config))
+        return Fault("cannot be set in this file, because it decides where the file is", name, str(config))
     if name in _REPEATED:
-        return Fault("stands in the tables [clusters.NAME], as cert_path", name, str(config))
+        return Fault("must be set as cert_path in a [clusters.NAME] table", name, str(config))
     close = get_close_matches(name.lower().replace("-", "_"), sorted(allowed), n=1)
-    return Fault(f"is no setting; did you mean {close[0]}?" if close else "is no setting", name, str(config))
+    return Fault(f"unknown setting; did you mean {close[0]}?" if close else "unknown setting", name, str(config))
 
 
 def _value(row: Setting, given: Given | None, faults: list[Fault]) -> Value:
@@ -404,7 +407,7 @@ def _typed(row: Setting, given: Given) -> Value:
         if isinstance(given.value, bool) or not isinstance(given.value, accepted):
             raise ValueError(f"must be {words}")
     if "\0" in str(given.value):
-        raise ValueError("has a NUL in it, which no path, host or name can have")
+        raise ValueError("must not contain a NUL character")
     try:
         return row.type(str(given.value))
     except ValueError as error:
@@ -427,10 +430,10 @@ def _impossible(given: Mapping[str, Given], state_dir: Path, socket: Path, value
     if state > SOCKET_PATH_MAX:
         most = SOCKET_PATH_MAX - len(_MACHINE_SOCKET)
         faults.append(
-            fault_at(given, "state_dir", f"{state_dir} has more than {most} bytes: no room for sockets below it")
+            fault_at(given, "state_dir", f"{state_dir} is longer than {most} bytes, too long for its sockets")
         )
     if len(os.fsencode(socket)) > SOCKET_PATH_MAX:
-        faults.append(fault_at(given, "socket", f"{socket} has more than {SOCKET_PATH_MAX} bytes"))
+        faults.append(fault_at(given, "socket", f"{socket} is longer than {SOCKET_PATH_MAX} bytes"))
     if not _NAME.fullmatch(str(values["controller"])):
-        faults.append(fault_at(given, "controller", "has up to 63 letters, digits and, inside, - _ ."))
+        faults.append(fault_at(given, "controller", _NAME_RULE))
     return [*faults, *listening_faults(given, values)]

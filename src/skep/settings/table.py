@@ -55,24 +55,34 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "state_dir",
         "",
         "path",
-        "Everything that is kept, 0700. Short, since sockets of machines below it have at most 107 bytes of path.",
+        "State directory (mode 0700). Keep its path under 80 characters.",
         shown="/var/lib/skep for root, else $XDG_STATE_HOME/skep (~/.local/state/skep)",
     ),
     _setting(
-        "config", "", "path", "The file of settings; it may be missing unless it is named.", shown="STATE/skep.toml"
+        "config",
+        "",
+        "path",
+        "Settings file (TOML). The default file is optional. STATE is the state directory.",
+        shown="STATE/skep.toml",
     ),
-    _setting("socket", "", "path", "Where the API listens, 0600; at most 107 bytes.", shown="STATE/skep.sock"),
+    _setting(
+        "socket",
+        "",
+        "path",
+        "Unix socket of the API (mode 0600). The path is limited to 107 bytes.",
+        shown="STATE/skep.sock",
+    ),
     _setting(
         "controller",
         "skep",
         "name",
-        "What this controller makes carries the label skep.controller=NAME; it touches nothing else.",
+        "Controller name. skep labels the objects it creates with skep.controller=NAME and changes no others.",
     ),
     _setting(
         "engine",
         "",
         "URL",
-        "This host's Docker Engine, unix:///path.",
+        "This host's Docker Engine, as unix:///path.",
         shown="DOCKER_HOST, the docker context, or the default socket",
     ),
     Setting(
@@ -82,7 +92,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         str,
         "",
         "NAME=URL[,URL…]",
-        "Engines that are there already, as a cluster for workloads.",
+        "Declare a cluster of existing engines for workloads.",
         shown="none",
         repeated=True,
         in_file="[clusters.NAME]",
@@ -94,7 +104,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         str,
         "",
         "NAME=FOLDER",
-        "The ca.pem, cert.pem and key.pem of that cluster's engines; with them, tcp:// speaks TLS.",
+        "Folder with ca.pem, cert.pem and key.pem for a cluster. Enables TLS for its tcp:// endpoints.",
         shown="none",
         repeated=True,
         in_file="[clusters.NAME]",
@@ -103,33 +113,32 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "insecure_http",
         "",
         "HOST:PORT",
-        "Where the API listens besides, for programs that can't speak to a socket: anybody on this host may use it. "
-        "A loopback address only.",
-        shown="nowhere",
+        "Also serve the API over plain HTTP on this loopback address. No authentication: every local user has access.",
+        shown="off",
     ),
     _setting(
         "tls_listen",
         "",
         "HOST:PORT",
-        "Where the API listens besides, over TLS: for those of any host who show a certificate that tls_client_ca "
-        "signed. Without a host, on every address.",
-        shown="nowhere",
+        "Also serve the API over TLS on this address. Clients need a certificate signed by the client CA. "
+        "Omit HOST to listen on all addresses.",
+        shown="off",
     ),
-    _setting("tls_cert", "", "path", "The certificate that is shown there, in PEM with its chain.", shown="none"),
-    _setting("tls_key", "", "path", "Its key, in PEM without a passphrase.", shown="none"),
-    _setting("tls_client_ca", "", "path", "Who may have signed the certificates of clients, in PEM.", shown="none"),
+    _setting("tls_cert", "", "path", "Server certificate and its chain (PEM).", shown="none"),
+    _setting("tls_key", "", "path", "Private key of the server certificate (PEM, no passphrase).", shown="none"),
+    _setting("tls_client_ca", "", "path", "CA certificates for verifying clients (PEM).", shown="none"),
     _setting(
         "node_image",
         "",
         "image",
-        "What machines of the docker plugin run.",
+        "Image for the machines of the docker plugin.",
         shown="pulled if a registry answers, else built from this host's engine",
     ),
     _setting(
         "pull_timeout_s",
         5.0,
         "s",
-        "How long a registry has to give the node image before one is built: nobody waits for what may not be there.",
+        "Timeout for pulling the node image. After it, skep builds the image locally.",
         least=0.1,
         most=3600,
     ),
@@ -137,7 +146,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "resync_s",
         30.0,
         "s",
-        "A full look at each key even when no event came, ±10 %: events are lossy (semantics.md W6).",
+        "How often everything is checked even without events (±10 %).",
         least=1,
         most=DAY_S,
     ),
@@ -145,7 +154,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "poll_s",
         10.0,
         "s",
-        "How often plugins without a stream of changes are listed: InfraKit's interval.",
+        "Polling interval for plugins that do not report changes themselves.",
         least=0.1,
         most=DAY_S,
     ),
@@ -153,8 +162,8 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "parallel",
         10,
         "actions",
-        "Actions at once for one group: SwarmKit takes about ten joins at a time (semantics.md N39). Machines that "
-        "join no Swarm and run no engine of ours, such as files, are made up to 500 at once (W8).",
+        "Maximum concurrent actions per group. A Swarm handles about ten joins at a time. Machines without a Swarm "
+        "or an engine, such as files, are created up to 500 at a time.",
         least=1,
         most=500,
     ),
@@ -162,8 +171,8 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "drain_wait_s",
         600.0,
         "s",
-        "How long the tasks of a node that is removed may take to end, or else it serves on (semantics.md N13), "
-        "and to run elsewhere, or else it goes all the same.",
+        "Drain timeout. If tasks are still running then, the drain is cancelled. If only their replacements are late, "
+        "the node is removed anyway.",
         least=0,
         most=DAY_S,
     ),
@@ -171,7 +180,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "engine_timeout_s",
         30.0,
         "s",
-        "One call of an engine; a busy one takes seconds. Silence beyond this means unknown, not failed.",
+        "Timeout for one engine call. After a timeout, the result counts as unknown, not as failed.",
         least=1,
         most=3600,
     ),
@@ -179,7 +188,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "call_limit",
         0,
         "calls",
-        "Calls at once to one engine. An engine on 2 cores is saturated at 4; more only adds waiting.",
+        "Maximum concurrent calls per engine. Four calls saturate an engine with two cores.",
         least=0,
         most=1000,
         shown="2 × cores",
@@ -188,21 +197,21 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "log_level",
         "info",
         "",
-        "One line per decision that changed something; debug adds every look.",
+        "Log level. `info` logs each change; `debug` also logs each reconcile.",
         choices=("debug", "info", "warning", "error"),
     ),
     _setting(
         "log_format",
         "console",
         "",
-        "console for people, json for machines.",
+        "Log format.",
         choices=("console", "json"),
     ),
     _setting(
         "history",
         10,
         "revisions",
-        "Revisions kept of each key, to go back to (semantics.md W48), and as many that only changed the count.",
+        "Revisions kept per object for rollback. Revisions that only scale are counted separately.",
         least=1,
         most=1000,
     ),
@@ -210,7 +219,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "events_kept",
         1000,
         "events",
-        "Events in memory for `skep events`; bounded, so that a noisy cluster can't fill it.",
+        "Maximum number of events kept for `skep events`.",
         least=0,
         most=100_000,
     ),
@@ -271,48 +280,53 @@ class Settings:
 
 _PAGE: Final = """# Settings
 
-`skep serve` takes each setting from, in this order: its flag, its environment variable, the file, the default.
-The file is TOML with the names of the first column (`resync_s = 60`); it is `STATE/skep.toml` unless `--config`
-says otherwise, where STATE is the state directory. `state_dir` and `config` can't stand in it. An empty variable
-counts as not given. What is unknown in the file, has the wrong type or is impossible is refused at start, all of
-it at once.
+`skep serve` reads each setting from the first of these sources that has it: flag, environment variable, settings file,
+default. An empty variable counts as unset.
+
+The settings file is `STATE/skep.toml`, where STATE is the state directory. `--config` selects another file. Its keys
+are the names in [the table below](#all-settings), for example `resync_s = 60`. `state_dir` and `config` cannot be set
+in the file. Relative paths of TLS files start at the file's folder.
+
+If any setting is unknown or invalid, the server reports all errors and does not start. `skep config check` validates
+the settings without starting a server.
 
 ## Clusters of engines
 
-A cluster is one or more Docker Engines, or the managers of one Swarm; which it is, skep finds out. In the file:
+A cluster is one or more Docker Engines, or the managers of one Swarm. skep detects the kind. In the file:
 
     [clusters.prod]
     endpoints = ["tcp://10.0.0.1:2376", "tcp://10.0.0.2:2376"]
-    cert_path = "certs"        # a folder with ca.pem, cert.pem and key.pem, or instead of it:
-    # tlscacert = "ca.pem"     # who signed the engines' certificates
-    # tlscert = "cert.pem"     # what we show them
+    cert_path = "certs"        # a folder with ca.pem, cert.pem and key.pem; or name each file:
+    # tlscacert = "ca.pem"     # CA that signed the engines' certificates
+    # tlscert = "cert.pem"     # skep's client certificate
     # tlskey = "key.pem"
 
-The same as flags: `--cluster prod=tcp://10.0.0.1:2376,tcp://10.0.0.2:2376 --cluster-tls prod=certs`; both may be given
-as often as there are clusters, and stand in their variables with spaces between. A cluster of a flag replaces one of
-the same name in the environment, that one in the file; so do its TLS files. Paths in the file start at its folder.
+The same as flags: `--cluster prod=tcp://10.0.0.1:2376,tcp://10.0.0.2:2376 --cluster-tls prod=certs`.
+Repeat the flags for more clusters. In the environment variables, separate clusters with spaces. Clusters from all
+sources are merged by name: a flag overrides the environment, which overrides the file. The same applies to TLS files.
 
-| endpoint | reached |
+| Endpoint | Connection |
 |---|---|
-| `unix:///run/docker.sock` | through a socket of this host |
-| `tcp://HOST:PORT` | with TLS where the cluster has TLS files, else without; port 2376 or 2375 where none is named |
-| `https://HOST:PORT` | with TLS; without files where this host trusts the certificate and none is asked of us |
-| `http://HOST:PORT` | without TLS |
-| `ssh://USER@HOST:PORT/SOCKET` | by this host's ssh and `docker` over there; SOCKET is its engine's, if not the usual |
-| `context://NAME` | as the context of docker's client says, with its TLS files |
+| `unix:///run/docker.sock` | Local socket. |
+| `tcp://HOST:PORT` | TLS if the cluster has TLS files (default port 2376), otherwise plain HTTP (2375). |
+| `https://HOST:PORT` | TLS. Files are optional if this host trusts the engine and no client certificate is required. |
+| `http://HOST:PORT` | Plain HTTP. |
+| `ssh://USER@HOST:PORT/SOCKET` | Uses local `ssh` and remote `docker`. SOCKET, the engine's socket, is optional. |
+| `context://NAME` | Uses the endpoint and TLS files of a Docker context. |
 
-TLS is 1.2 or newer, and an engine's certificate has to bear the name or address of its endpoint. ssh never asks: keys,
-known hosts and jumps are those of its own settings. TLS files that are renewed count for connections from then on, and
-a CA that was taken out of its file is trusted no more.
+skep requires TLS 1.2 or newer. An engine's certificate must contain the host name or address of its endpoint.
+Changes to TLS files, including the removal of a CA, apply to new connections without a restart.
+
+ssh never prompts. Configure keys, known hosts and jump hosts in your ssh configuration.
 
 ## Over TLS
 
-`tls_listen`, `tls_cert`, `tls_key` and `tls_client_ca` belong together; [Roles](certificates.md#roles)
-says who gets in. Paths in the file start at its folder. A file that is renewed counts for connections from then on.
+To serve the API over TLS, set all of `tls_listen`, `tls_cert`, `tls_key` and `tls_client_ca`. The client's
+[role](certificates.md#roles) decides its permissions. Renewed files apply to new connections without a restart.
 
-## All of them
+## All settings
 
-| name | flag | environment | default (limits) | why |
+| Name | Flag | Environment | Default (limits) | Description |
 |---|---|---|---|---|
 """
 

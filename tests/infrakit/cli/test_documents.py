@@ -174,13 +174,13 @@ def test_yaml_is_read_as_what_it_means(tmp_path: Path, name: str) -> None:
     ("text", "message"),
     [
         ("a: [", "yaml: line 1: expected the node content, but found '<stream end>'"),
-        ("a: 1\nb: !mine 2\n", "yaml: line 2: !mine has no JSON"),
-        ("a: .inf", "yaml: line 1: .inf is no number of JSON"),
-        ("[a]: b", "yaml: line 1: a name has to be a text"),
+        ("a: 1\nb: !mine 2\n", "yaml: line 2: !mine cannot be converted to JSON"),
+        ("a: .inf", "yaml: line 1: .inf is not a valid JSON number"),
+        ("[a]: b", "yaml: line 1: a key must be a string"),
         (
             "a: &a [1,1,1,1,1,1,1,1,1,1]\n"
             + "".join(f"{x}: &{x} [{','.join(['*' + y] * 10)}]\n" for y, x in zip("abcde", "bcdef", strict=True)),
-            f"yaml: more than {VALUES_MAX} values, aliases written out",
+            f"yaml: more than {VALUES_MAX} values after expanding aliases",
         ),
     ],
 )

@@ -27,7 +27,7 @@ def test_a_plugin_that_is_not_there(folder: Path, arguments: tuple[str, ...], na
 def test_a_socket_that_nobody_listens_on_is_a_plugin_that_is_not_there(folder: Path) -> None:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(folder / "group"))
-    assert refused("group", "ls") == f'"Plugin not found: group (nobody listens on {folder}/group any more)"'
+    assert refused("group", "ls") == f'"Plugin not found: group (no process listens on {folder}/group)"'
 
 
 def test_a_host_that_is_away_is_named(folder: Path) -> None:
@@ -37,7 +37,7 @@ def test_a_host_that_is_away_is_named(folder: Path) -> None:
     (folder / "group.listen").write_text(f"tcp://127.0.0.1:{port}")
     assert refused("group", "ls").startswith(f'"Post \\"http://a/\\": dial tcp 127.0.0.1:{port}: ')
     (folder / "group.listen").write_text("tcp://nowhere")
-    assert "no tcp://host:port" in refused("group", "ls")
+    assert "expected tcp://host:port" in refused("group", "ls")
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_a_host_that_is_away_is_named(folder: Path) -> None:
         ({"Plugin.Implements": Raw(b"")}, "EOF"),
         ({"Plugin.Implements": Raw(b'{"jsonrpc":"2.0","id":1}')}, '"result is null"'),
         ({"Plugin.Implements": Raw(b"boom")}, "\"invalid character 'b' looking for beginning of value\""),
-        ({"Plugin.Implements": Raw(b"[]")}, '"the plugin\'s answer is no object"'),
+        ({"Plugin.Implements": Raw(b"[]")}, '"the plugin\'s response is not a JSON object"'),
     ],
 )
 def test_a_plugin_that_is_something_else(folder: Path, answers: dict[str, str | Raw], message: str) -> None:
@@ -100,7 +100,7 @@ def test_a_plugin_that_hangs_up(folder: Path) -> None:
         thread.start()
         message = refused("group", "ls")
         thread.join()
-    assert message.startswith('"Post \\"http://a/\\": EOF (group broke off: ')
+    assert message.startswith('"Post \\"http://a/\\": EOF (connection to group failed: ')
 
 
 def _hang_up(listener: socket.socket) -> None:
@@ -165,4 +165,4 @@ def test_a_plugin_that_says_nothing_is_given_up(folder: Path, monkeypatch: pytes
         listener.listen()
         result = infrakit("group", "ls")
     assert (result.code, result.out) == (1, "")
-    assert 'msg="group gave no answer within 0.2 s"' in result.err
+    assert 'msg="group did not respond within 0.2 s"' in result.err

@@ -100,7 +100,7 @@ class Plugin:
         except _RpcError as error:
             raise Failure(str(error)) from error
         if not isinstance(read(result), dict):
-            raise Failure(f"{self._endpoint.name} answered {self._interface}.{method} with no object")
+            raise Failure(f"{self._endpoint.name} did not return an object for {self._interface}.{method}")
         return members(result)
 
     def _part(self) -> list[tuple[str, str]]:
@@ -128,10 +128,10 @@ class Plugin:
             _send(connection, head.encode() + body)
             status, answer = read_answer(connection.recv)
         except TimeoutError as error:
-            raise Failure(f"{self._endpoint.name} gave no answer within {timeout_s:g} s") from error
+            raise Failure(f"{self._endpoint.name} did not respond within {timeout_s:g} s") from error
         except (AnswerError, OSError) as error:
             # Go's client says no more; what it was that broke off is worth a few words.
-            raise Failure(f'Post "http://a/": EOF ({self._endpoint.name} broke off: {error})') from error
+            raise Failure(f'Post "http://a/": EOF (connection to {self._endpoint.name} failed: {error})') from error
         finally:
             connection.close()
         if status != 200:
@@ -149,7 +149,7 @@ class Plugin:
             return connection
         except (ConnectionRefusedError, FileNotFoundError) as error:
             connection.close()
-            raise Failure(f"Plugin not found: {name} (nobody listens on {address} any more)") from error
+            raise Failure(f"Plugin not found: {name} (no process listens on {address})") from error
         except OSError as error:
             connection.close()
             why = (error.strerror or str(error)).lower()
@@ -169,7 +169,7 @@ def _result(answer: str) -> str:
     if not answer.strip():
         raise Failure("EOF")
     if not isinstance(read(answer), dict):
-        raise Failure("the plugin's answer is no object")
+        raise Failure("the plugin's response is not a JSON object")
     found = members(answer)
     error = read(found.get("error", NULL))
     if error is not None:
@@ -286,7 +286,7 @@ def connected(name: str, address: str, timeout_s: float) -> TcpSocket:
 
     host, has_port, port = address.partition("://")[2].partition("/")[0].rpartition(":")
     if not has_port or not port.isdigit():
-        raise Failure(f"{name} is said to listen at {address}, which is no tcp://host:port")
+        raise Failure(f"{name} has the invalid address {address}: expected tcp://host:port")
     try:
         connection = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
     except (OSError, OverflowError) as error:

@@ -176,7 +176,7 @@ class _Writer:
     def write(self, node: Node | None) -> str:
         self._count += 1
         if self._count > VALUES_MAX:
-            raise Failure(f"yaml: more than {VALUES_MAX} values, aliases written out")
+            raise Failure(f"yaml: more than {VALUES_MAX} values after expanding aliases")
         if node is None:
             return "null"
         if node.id == "mapping":
@@ -186,7 +186,7 @@ class _Writer:
 
 def _name(node: Node) -> str:
     if node.id != "scalar" or _tag(node) not in NAMES:
-        raise _fault(node, "a name has to be a text")
+        raise _fault(node, "a key must be a string")
     return string(node.value)
 
 
@@ -197,7 +197,7 @@ def _scalar(node: Node) -> str:
     if tag in {"null", "bool"}:
         return "null" if tag == "null" else value.lower()
     if tag not in {"int", "float"}:
-        raise _fault(node, f"{node.tag} has no JSON")
+        raise _fault(node, f"{node.tag} cannot be converted to JSON")
     return value if _is_number(value) else _number(node, tag, value)
 
 
@@ -217,7 +217,7 @@ def _number(node: Node, tag: str, value: str) -> str:
     except ValueError:
         found = "nan"
     if found in INFINITE:
-        raise _fault(node, f"{value} is no number of JSON")
+        raise _fault(node, f"{value} is not a valid JSON number")
     return found
 
 

@@ -112,7 +112,7 @@ class Call:
         """`--tags`: a value may hold `=` itself; one that is left out is empty."""
         parts = [one.partition("=") for one in self.flags["tags"]]
         if any(not name for name, _, _ in parts):
-            raise Failure("--tags: a tag has to have a name")
+            raise Failure("--tags: each tag needs a name")
         return {name: value for name, _, value in parts}
 
 
@@ -170,7 +170,7 @@ COMMANDS = (
         "flavor prepare",
         "plugins:flavor_prepare",
         (*FLAVOR_FILE, "<instance configuration>"),
-        "Print what the flavor makes of an instance's spec",
+        "Print an instance spec as the flavor prepares it",
         SIZE,
         LOGICAL_IDS,
     ),
@@ -431,7 +431,7 @@ def _run(words: list[str]) -> int:
     except Exception as error:  # the outermost seam: told in a sentence, and raised for who asks
         if os.environ.get("SKEP_DEBUG"):
             raise
-        log.fatal(f"internal error: {type(error).__name__}: {error}; SKEP_DEBUG=1 shows where")
+        log.fatal(f"internal error: {type(error).__name__}: {error}; set SKEP_DEBUG=1 for a traceback")
         return 1
 
 
