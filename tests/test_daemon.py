@@ -228,7 +228,7 @@ def test_a_cluster_of_the_settings_with_the_name_of_a_stored_one_is_refused_at_t
     server = Served(tmp_path, "--cluster", "cattle=tcp://127.0.0.1:1")
     said, _ = server.process.communicate(timeout=WITHIN_S)
     assert server.process.returncode == 1
-    assert "the settings have a cluster cattle" in said
+    assert "cluster cattle is defined both in the settings" in said
 
 
 def test_a_state_directory_that_can_not_be_made_is_told(tmp_path: Path) -> None:

@@ -227,7 +227,7 @@ async def what_is_nobodys_and_does_not_match_or_is_too_much_is_told_and_kept(bed
     await _adopt(bed, web, 1)
     told = await _unowned(bed, web)
     assert f"{web}_same1 on " in told
-    assert "(more than are asked for)" in told
+    assert "(surplus)" in told
     await bed.delete(web)
     assert await _alive(bed, [other, *same]) == {other, same[1]}
     for id in (other, same[1]):

@@ -47,7 +47,7 @@ async def test_what_is_adopted_already_stays_as_it_was_adopted() -> None:
 async def test_a_workload_that_is_not_what_it_was_adopts_nothing(now: dict[str, object] | None) -> None:
     """W21: same uid, and not being deleted, as the store says at that moment."""
     store = MemoryStore() if now is None else await _stored(**now)
-    with pytest.raises(NotReadyError, match=r"^workload/web was removed meanwhile"):
+    with pytest.raises(NotReadyError, match=r"^adoption cancelled: workload/web was deleted"):
         await Adoptions(store, None).take(WEB, ONE)
     assert await Adoptions(store, None).of(WEB) == {}
 

@@ -265,7 +265,7 @@ def test_engines_that_stand_alone_are_no_swarm_and_a_silent_one_is_unknown() -> 
     async def body(town: Town) -> None:
         machine = await town.machine("10.9.0.30", "true\n")
         town.set_up(StaticCluster("lab", (f"sim://{machine.id}",)), StaticCluster("moon", ("sim://nowhere",)))
-        with pytest.raises(NotReadyError, match="cluster lab is no Swarm: its engines stand alone"):
+        with pytest.raises(NotReadyError, match="cluster lab is not a Swarm: it consists of plain Engines"):
             await town.book.state("lab")
         with pytest.raises(NotReadyError, match="no engine of cluster moon has answered yet: sim://nowhere: conn"):
             await town.book.manager("moon")

@@ -108,7 +108,7 @@ def test_a_plugin_that_is_not_there_is_a_fault() -> None:
 
 def test_an_empty_file_is_a_fault() -> None:
     async def body(desk: Desk) -> None:
-        with pytest.raises(InvalidError, match="holds no group and no workload"):
+        with pytest.raises(InvalidError, match="contains no group or workload"):
             await desk.apply()
 
     at_a_desk(body)
@@ -118,7 +118,7 @@ def test_an_empty_file_is_a_fault() -> None:
     ("spec", "words"),
     [
         (managers(1, Note="two"), "one manager, and"),
-        (group("managers", {"LogicalIDs": ["10.9.0.99"]}, "manager"), "without it the Swarm is lost"),
+        (group("managers", {"LogicalIDs": ["10.9.0.99"]}, "manager"), "removing it would destroy the Swarm"),
         (workers(1) | {"ID": "managers"}, "can't be changed to another kind"),
     ],
 )
@@ -151,7 +151,7 @@ def test_the_one_manager_that_is_left_is_one_of_those_that_there_are() -> None:
 
     async def body(desk: Desk) -> None:
         await desk.apply(named("10", "11", "12"))
-        with pytest.raises(RefusedError, match=r"keep one of 10\.9\.0\.10, .* have 10\.9\.0\.20 in beside"):
+        with pytest.raises(RefusedError, match=r"Keep one .* \(10\.9\.0\.10, .* add 10\.9\.0\.20 first"):
             await desk.apply(named("20"))
         await desk.apply(named("10", "11", "20"))
         await desk.apply(named("20"))
@@ -164,7 +164,7 @@ def test_managers_do_not_come_back_before_they_are_gone() -> None:
         await desk.apply(managers(3), workers(1))
         await desk.intake.remove(WORKERS, "ann", False)
         await desk.intake.remove(MANAGERS, "ann", False)
-        with pytest.raises(RefusedError, match="apply it again when it is gone"):
+        with pytest.raises(RefusedError, match="Apply the spec again when the deletion is complete"):
             await desk.apply(managers(3))
         assert await desk.apply(workers(1)) == [("group/workers", "created", 3)]
 
@@ -184,7 +184,7 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
                 apply("web:2", 0),
                 r"workload/web is at generation 1 by bob: the sale; generation 0 requires that it does not exist",
             ),
-            (apply("web:2", 4), r"workload/web is at generation 1 by bob: the sale; generation 4 was asked for"),
+            (apply("web:2", 4), r"workload/web is at generation 1 by bob: the sale; generation 4 was expected"),
             (desk.intake.scale(WEB, 9, "ann", if_generation=2), "is at generation 1"),
             (desk.intake.rollback(WEB, None, "ann", if_generation=2), "is at generation 1"),
             (desk.intake.remove(WEB, "ann", False, if_generation=2), "is at generation 1"),
@@ -192,7 +192,7 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
             (desk.intake.free(WEB, "ann", if_generation=2), "is at generation 1"),
             (
                 desk.intake.delete([file(workload("other"))], "ann", False, if_generation=2),
-                "workload/other is not there",
+                "workload/other does not exist",
             ),
         ]
         for asked, words in refused:
@@ -243,7 +243,7 @@ def test_hidden_values_are_refused_and_nothing_is_changed() -> None:
 def test_managers_are_not_removed_under_those_who_live_on_their_cluster() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1), workload())
-        with pytest.raises(RefusedError, match="group/workers, workload/web would lose their cluster"):
+        with pytest.raises(RefusedError, match="still used by group/workers, workload/web"):
             await desk.intake.remove(MANAGERS, "ann", False)
         assert not any(d.removed for d in await desk.catalog.list())
         changes = await desk.intake.remove(MANAGERS, "ann", True)
@@ -297,7 +297,7 @@ def test_what_is_being_removed_is_not_scaled_and_no_count_is_negative() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workers(1), workload())
         await desk.intake.remove(WORKERS, "ann", False)
-        with pytest.raises(RefusedError, match="is being removed"):
+        with pytest.raises(RefusedError, match="is being deleted"):
             await desk.intake.scale(WORKERS, 3, "ann")
         with pytest.raises(InvalidError):
             await desk.intake.scale(WEB, -1, "ann")
@@ -322,7 +322,7 @@ def test_a_group_does_not_form_a_cluster_of_a_name_that_the_settings_have(group_
         founders = group(group_id, {"LogicalIDs": ["10.9.0.10"]}, "manager")
         if group_id != "prod":
             founders["Properties"]["Flavor"]["Properties"]["Cluster"] = "prod"  # type: ignore[index]
-        with pytest.raises(RefusedError, match="would form cluster prod, and the settings have one of that name"):
+        with pytest.raises(RefusedError, match="would form cluster prod, which the settings already define"):
             await desk.apply(founders)
         assert await desk.catalog.list() == ()
         await desk.apply(group("prod", {"Size": 1}, "worker"), workload() | {"Cluster": "prod"})
@@ -421,7 +421,7 @@ def test_what_is_being_removed_is_not_retried_and_freeing_it_ends_the_removal() 
         await desk.apply(workload())
         first = await desk.catalog.require(WEB)
         await desk.intake.remove(WEB, "ann", False)
-        with pytest.raises(RefusedError, match="is being removed"):
+        with pytest.raises(RefusedError, match="is being deleted"):
             await desk.intake.retry(WEB, "ann")
         await desk.intake.free(WEB, "ann")
         assert await desk.catalog.get(WEB) is None

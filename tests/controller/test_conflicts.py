@@ -28,7 +28,7 @@ def _at(name: str, port: int, mode: str = "ingress") -> dict[str, object]:
     return {**workload(name), "Ports": [{"Target": 8080, "Published": port, "Mode": mode}]}
 
 
-CASE = "group WORKERS can't be beside group workers: their IDs differ in case alone"
+CASE = "group WORKERS conflicts with group workers: their IDs differ only in case"
 CLASHES: list[tuple[str, list[object], list[object], str]] = [
     ("an ID in other letters", [workers(1)], [{**workers(1), "ID": "WORKERS"}], CASE),
     ("both in one apply", [], [workers(1), {**workers(1), "ID": "WORKERS"}], CASE),
@@ -37,25 +37,25 @@ CLASHES: list[tuple[str, list[object], list[object], str]] = [
         "another ID with the same addresses",
         [_named("old", "10.0.0.1", "10.0.0.2")],
         [_named("new", "10.0.0.2", "10.0.0.3")],
-        "group new can't be beside group old: both have the addresses 10.0.0.2; write old",
+        "group new conflicts with group old: both use the addresses 10.0.0.2. Use the ID old",
     ),
     (
         "an address of another group that is added later",
         [_named("a", "10.0.0.1"), _named("b", "10.0.0.2")],
         [_named("b", "10.0.0.2", "10.0.0.1")],
-        "group b can't be beside group a: both have the addresses 10.0.0.1",
+        "group b conflicts with group a: both use the addresses 10.0.0.1",
     ),
     (
         "a workload in other letters on a Swarm",
         [managers(1), workload("web")],
         [workload("WEB")],
-        "workload WEB can't be beside workload web: cluster managers is a Swarm",
+        "workload WEB conflicts with workload web: cluster managers is a Swarm",
     ),
     (
         "a port that another workload publishes on the Swarm",
         [managers(1), _at("web", 80)],
         [_at("shop", 80, mode="host")],
-        "workload shop can't be beside workload web: both publish port 80/tcp on the Swarm managers",
+        "workload shop conflicts with workload web: both publish port 80/tcp on the Swarm managers",
     ),
     ("two workloads of one apply", [managers(1)], [_at("web", 80), _at("shop", 80)], "both publish port 80/tcp"),
 ]

@@ -114,7 +114,7 @@ async def test_nobody_is_adopted_while_an_engine_has_not_told_what_it_has(lab: L
     lab.hosts["beta"].sicken(True)
     seen = await lab.look(adopt=True)
     assert seen.members == ()
-    assert "old on alpha (beta did not tell yet what is there)" in seen.beside
+    assert "old on alpha (waiting for the container list of beta)" in seen.beside
 
 
 @on()
@@ -142,7 +142,7 @@ async def test_an_adoption_looks_once_more(lab: Lab) -> None:
     """W21: at the container, its image and the workload."""
     old = _old(lab)
     [member] = (await lab.look(adopt=True)).members
-    with pytest.raises(NotReadyError, match="was removed meanwhile"):
+    with pytest.raises(NotReadyError, match="adoption cancelled"):
         await _adopt(lab, member, removed=True)
     old.shown = replace(old.shown, state="exited")
     with pytest.raises(RejectedError, match=r"^container old on alpha can't be adopted: does not run"):
@@ -152,6 +152,6 @@ async def test_an_adoption_looks_once_more(lab: Lab) -> None:
     with pytest.raises(RejectedError, match="another image"):
         await _adopt(lab, member)
     del lab.hosts["alpha"].containers[old.shown.id]
-    with pytest.raises(NotReadyError, match="alpha does not tell how it is"):
+    with pytest.raises(NotReadyError, match="inspecting it on alpha failed"):
         await _adopt(lab, member)
     assert await lab.adoptions.of(WEB.key) == {}

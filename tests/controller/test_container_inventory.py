@@ -225,7 +225,7 @@ async def test_those_of_another_life_are_left_alone_and_none_is_made_beside_them
     stranger = lab.put("alpha", labels={"skep.uid": "u0"})
     assert (await lab.look()).members == ()
     assert (await lab.look(removed=True)).members == ()
-    with pytest.raises(RejectedError, match=r"^NameConflict: there are containers of another web.*on alpha.*--adopt"):
+    with pytest.raises(RejectedError, match=r"^NameConflict: containers of another workload web.*on alpha.*--adopt"):
         await lab.create(creation())
     assert lab.there() == [stranger.shown]
 
@@ -257,7 +257,10 @@ async def test_those_that_are_nobodys_are_named_and_neither_counted_nor_touched(
     _unowned(lab, "alpha", "ended", "exited"), _unowned(lab, "alpha", "theirs", **{"skep.controller": "another"})
     seen = await lab.look()
     assert seen.members == ()
-    assert "swarm.cluster.state=web: old0 on alpha, old1 on alpha, old2 on beta; " in seen.beside
+    assert (
+        "swarm.cluster.state=web but were not created by skep: old0 on alpha, old1 on alpha, old2 on beta. "
+        in seen.beside
+    )
     await lab.create(creation())
     assert len(lab.there()) == 5
 
@@ -267,7 +270,7 @@ async def test_of_many_that_are_nobodys_a_few_are_named(lab: Lab) -> None:
     for n in range(7):
         _unowned(lab, "alpha", f"old{n}")
     assert ": old0 on alpha, " in (beside := (await lab.look()).beside)
-    assert "old4 on alpha and 2 more; " in beside
+    assert "old4 on alpha and 2 more. " in beside
 
 
 @on()

@@ -143,7 +143,7 @@ def test_a_row_says_what_is_being_done_and_how_those_before_it_ended() -> None:
         rows = {m.id: m for m in there(await page(lab, Ledger(entries, failures)))}
         assert rows[one.id[:12]].doing.startswith("drain and remove")
         assert rows[two.id[:12]].doing.startswith("create")
-        assert rows[one.id[:12]].detail == "ended before: 2, the last one exited with code 137"
+        assert rows[one.id[:12]].detail == "earlier exits: 2, the last one exited with code 137"
         assert rows[dead.shown.id[:12]].detail == "exited with code 137"
 
     run(main)
@@ -170,7 +170,7 @@ def test_those_of_another_life_are_told_of() -> None:
         for host in ("beta", "alpha"):
             lab.put(host, labels={"skep.uid": "u0"})
         view = await page(lab)
-        assert view.waiting == ("containers of another web on alpha, beta are left alone: 2",)
+        assert view.waiting == ("unmanaged containers of another workload web on alpha, beta: 2",)
         assert there(view) == []
 
     run(main)

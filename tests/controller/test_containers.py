@@ -120,7 +120,7 @@ def test_a_foreign_one_of_its_name_is_never_touched(phase: Phase) -> None:
         lab = Lab("alpha")
         foreign = lab.put("alpha", labels={"skep.controller": "other"})
         foreign.shown = replace(foreign.shown, name=NAME)
-        with pytest.raises(RejectedError, match=f"^NameConflict: there is a container {NAME} on alpha"):
+        with pytest.raises(RejectedError, match=f"^NameConflict: container {NAME} on alpha"):
             await lab.create(creation(phase=phase))
         assert lab.there() == [foreign.shown]
         await lab.create(creation(request="s" * 16))

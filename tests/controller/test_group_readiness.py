@@ -13,7 +13,7 @@ from tests.controller.values import WEB, WORKERS
 from tests.sim.loop import SimClock, run
 
 GROUP = SpecDocument(WORKERS, "u", 2, False, b"{}", ())
-TOLD = "machines of group/workers come and go for its newer spec"
+TOLD = "machines of group/workers are being added, replaced or removed"
 
 
 class Placed(Topology):

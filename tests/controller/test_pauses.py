@@ -107,7 +107,7 @@ def test_it_goes_with_the_life_of_the_name_and_not_before() -> None:
         await desk.intake.remove(WEB, "ann", False)
         document = await _web(desk)
         assert as_settled(document) is as_begun(document) is document
-        with pytest.raises(RefusedError, match="being removed"):
+        with pytest.raises(RefusedError, match="being deleted"):
             await desk.intake.pause(WEB, Record(WEB), "ann")
         await desk.apply(workload("web", 2, "web:3"))
         assert paused_by(await _web(desk)) == ""

@@ -50,12 +50,12 @@ def test_one_that_is_left_is_chosen(infos: list[EngineInfo | None], wanted: str,
 @pytest.mark.parametrize(
     ("infos", "wanted", "why"),
     [
-        ([], "", "no manager of cluster blue is left to go on from: it has none"),
-        ([None, LOCKED, ALONE], "", "10.0.0.1 does not answer; 10.0.0.2 is locked; 10.0.0.3 is no manager"),
+        ([], "", "cluster blue has no surviving manager to recover from: it has none"),
+        ([None, LOCKED, ALONE], "", "10.0.0.1 does not answer; 10.0.0.2 is locked; 10.0.0.3 is not a manager"),
         ([LEADS, LEFT], "10.0.0.2", "nothing to recover: cluster blue has a leader, 10.0.0.1"),
-        ([LEFT, LEFT, LEFT], "10.0.0.1", "3 of 5 managers of cluster blue answer: a majority, which elects a leader"),
-        ([LEFT, LEFT], "", "several managers of cluster blue are left: 10.0.0.1, 10.0.0.2. Name with --from"),
-        ([LEFT, None], "10.0.0.2", "10.0.0.2 is no manager of cluster blue that is left; those are: 10.0.0.1"),
+        ([LEFT, LEFT, LEFT], "10.0.0.1", "3 of 5 managers of cluster blue respond. This majority should elect"),
+        ([LEFT, LEFT], "", "several managers of cluster blue are left: 10.0.0.1, 10.0.0.2. Use --from"),
+        ([LEFT, None], "10.0.0.2", "10.0.0.2 is not a surviving manager of cluster blue. Choose one of: 10.0.0.1"),
     ],
 )
 def test_what_may_harm_is_refused_with_the_reason(infos: list[EngineInfo | None], wanted: str, why: str) -> None:

@@ -82,7 +82,7 @@ def test_nothing_counts_as_done_after_a_look_that_failed_until_the_next_one() ->
             view = await desk.view()
             (told,) = [c for c in view.conditions if c.type is ConditionType.UNREACHABLE]
             assert (view.converged, told.status, told.reason) == (False, True, "LookFailed")
-            assert told.message == "the last look failed: plugin vagrant does not answer"
+            assert told.message == "the last reconcile failed: plugin vagrant does not answer"
             assert told.since_s == pytest.approx(970.0, abs=2.0)
             desk.level.away = False
             assert not (await desk.turn()).rested, "what is shown of it is to be made anew"

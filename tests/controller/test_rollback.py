@@ -100,7 +100,7 @@ def test_where_all_that_differs_was_undone_there_is_nothing_to_go_back_to() -> N
         for image in ("web:2", "web:bad"):
             await desk.apply(workload("web", 3, image))
         await _undo(desk)
-        with pytest.raises(RefusedError, match="was complete and was not undone"):
+        with pytest.raises(RefusedError, match="no earlier successful release"):
             await desk.intake.rollback(WEB, None, "bob")
 
     at_a_desk(body)
@@ -118,15 +118,15 @@ def test_what_it_is_already_is_no_new_generation() -> None:
 def test_what_is_not_kept_was_a_removal_or_is_the_same_is_told() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload("web", 3, "web:1"))
-        with pytest.raises(RefusedError, match="no older revision that differs"):
+        with pytest.raises(RefusedError, match="no earlier successful release"):
             await desk.intake.rollback(WEB, None, "bob")
         with pytest.raises(NotFoundError, match="no revision 7; it has 1"):
             await desk.intake.rollback(WEB, 7, "bob")
         await desk.intake.remove(WEB, "bob", False)
-        with pytest.raises(RefusedError, match="being removed"):
+        with pytest.raises(RefusedError, match="being deleted"):
             await desk.intake.rollback(WEB, 1, "bob")
         await desk.apply(workload("web", 3, "web:2"))
-        with pytest.raises(RefusedError, match="revision 2 of workload/web is a removal"):
+        with pytest.raises(RefusedError, match="revision 2 of workload/web: it is a deletion"):
             await desk.intake.rollback(WEB, 2, "bob")
         await desk.intake.rollback(WEB, None, "bob")
         assert (await _now(desk))[1] == "web:1"
@@ -174,7 +174,7 @@ def test_without_a_number_it_is_the_last_that_was_complete(
 def test_where_nothing_was_complete_a_number_is_asked_for() -> None:
     async def body(desk: Desk) -> None:
         await _three(desk)
-        with pytest.raises(RefusedError, match=r"was complete.*`--to` names any"):
+        with pytest.raises(RefusedError, match=r"no earlier successful release.*with `--to`"):
             await desk.intake.rollback(WEB, None, "bob", complete=(0,))
 
     at_a_desk(body)

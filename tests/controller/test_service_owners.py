@@ -59,5 +59,5 @@ def test_a_field_removed_from_the_file_makes_the_service_outdated(field):
 def test_an_update_that_is_under_way_is_waited_for() -> None:
     """What the Swarm would undo it to would be forgotten."""
     live = service(labelled(rendered()[FORMAT], "u1", "of a lost key"))
-    with pytest.raises(NotReadyError, match="is being updated"):
+    with pytest.raises(NotReadyError, match="when its update has finished"):
         taken_over(replace(live, update_state="updating"), rendered(), "u2", "f2")

@@ -86,7 +86,7 @@ def test_one_that_starts_says_what_it_waits_for() -> None:
 def test_one_that_is_not_tried_again_stays_on_the_page() -> None:
     """W38: without it, nobody would see why a replica is missing."""
     failed = task("a1", "failed", desired="shutdown", error="task: non-zero exit (1)")
-    assert rows(failed)[0].next == "made again by the Swarm"
+    assert rows(failed)[0].next == "replaced by the Swarm"
     completed = task("a1", "complete", desired="shutdown")
     for restart, then in ((Restart(attempts_max=3), LEFT_ALONE), (Restart(policy="never"), "")):
         (row,) = rows(failed, spec=replace(WEB, restart=restart))
@@ -120,7 +120,7 @@ def test_what_is_missing_is_shown_whatever_its_slot() -> None:
 @pytest.mark.parametrize("state", ["shutdown", "orphaned"])
 def test_what_was_moved_as_often_as_it_may_end_stays_on_the_page(state: str) -> None:
     (row,) = rows(task("a1", state, desired="shutdown"), spec=replace(WEB, restart=Restart(attempts_max=3)))
-    assert (row.life, row.detail, row.next) == (state, STOPPED, "made again, with all others")
+    assert (row.life, row.detail, row.next) == (state, STOPPED, "replaced together with all other replicas")
 
 
 def test_replicas_are_in_order_and_those_of_a_global_service_go_by_node() -> None:

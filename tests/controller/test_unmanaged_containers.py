@@ -15,7 +15,7 @@ from tests.controller.lab import creation
 OLD = Container("c1", "old1", "web:1", "running", {}, 1.0, image_id="sha256:1")
 WEB = WorkloadSpec("web", "web:1", 3)
 THREE = Desired(Key(Kind.WORKLOAD, "web"), 1, 3, "f1", numbered=True, sources=("a", "b"))
-TOO_MANY = "more than are asked for"
+TOO_MANY = "surplus"
 
 
 def found(*places: str) -> list[Found]:

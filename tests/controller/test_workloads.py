@@ -102,9 +102,9 @@ def test_the_only_cluster_need_not_be_named() -> None:
     [
         ("", [WORKER], "cluster lab lists only workers of a Swarm (e0): list the managers instead"),
         ("", [PLAIN, MANAGER], "e0 is a plain Engine, e1 is a manager of Swarm swarm-1; put them in separate clusters"),
-        ("engine", [MANAGER], "cluster lab was of kind engine when this workload was made and is swarm now"),
-        ("engine", [CLASSIC], "cluster lab was of kind engine when this workload was made and is classic now"),
-        ("swarm", [PLAIN], "cluster lab was of kind swarm when this workload was made and is engine now"),
+        ("engine", [MANAGER], "cluster lab changed from kind engine to swarm"),
+        ("engine", [CLASSIC], "cluster lab changed from kind engine to classic"),
+        ("swarm", [PLAIN], "cluster lab changed from kind swarm to engine"),
         ("engine", [PLAIN, MANAGER], "the endpoints of cluster lab don't belong together"),
         ("swarm", [WORKER], "cluster lab lists only workers"),
     ],
@@ -151,7 +151,7 @@ def test_a_cluster_that_does_not_answer_after_a_restart_has_what_it_had() -> Non
 
 def test_containers_of_a_cluster_that_the_settings_have_lost_are_held() -> None:
     found, _, seen = resolved("engine", cluster="old")
-    words = "its containers are on cluster old, and the settings have none of this name any more"
+    words = "its containers are on cluster old, which is no longer in the settings"
     assert found.desired.hold.startswith(words)
     assert (seen, found.refusal) == (Observed(), found.desired.hold)
 
@@ -161,7 +161,7 @@ def test_what_is_on_a_cluster_that_the_settings_have_lost_may_be_left_of_a_remov
     """W23: unknown is not gone. What holds it up is told with the way out."""
     found, services, seen = resolved(made_on, cluster="old", static=True, removed=True)
     assert seen.silent == {EVERYTHING}
-    assert seen.why.startswith(f"{what} on cluster old, and the settings have none of this name any more")
+    assert seen.why.startswith(f"{what} on cluster old, which is no longer in the settings")
     assert "skep workload free web" in seen.why
     assert (found.desired.hold, services.static) == ("", [])
 

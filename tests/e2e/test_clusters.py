@@ -24,7 +24,7 @@ def test_a_swarm_that_is_there_already_runs_workloads_and_is_nobodys_to_found() 
             with phase("a service of a Swarm of the settings is removed: until it is back"):
                 eventually(lambda: len(engine.docker("service", "ls", "-q").split()), 1)
             refused = skep.call("apply", "-f", "-", text=MANAGERS)
-            assert "the settings have one of that name" in refused.stderr
+            assert "which the settings already define" in refused.stderr
             skep.stop()
             assert "service web" in skep.run("down")
             assert engine.docker("service", "ls", "-q") == ""

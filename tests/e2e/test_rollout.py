@@ -128,7 +128,7 @@ def test_a_roll_of_the_only_manager_is_refused_with_the_reason(world: World) -> 
     refused = skep.call("apply", "-f", "-", text=changed(quickstart(skep), "Memory: 1GiB", "Memory: 1100MiB", 2))
     assert refused.returncode == 1
     assert "group managers has one manager" in refused.stderr
-    assert "Add managers first" in refused.stderr
+    assert "scale to 3 logical IDs" in refused.stderr
     assert world.machines() == machines
     assert [view["generation"] for view in skep.views()] == [view["observedGeneration"] for view in skep.views()]
     assert skep.last_event() == last

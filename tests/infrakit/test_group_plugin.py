@@ -77,7 +77,7 @@ def test_a_group_stays_with_the_plugin_that_knows_its_machines() -> None:
     async def body(site: Site) -> None:
         await site.commit(2)
         await site.converged()
-        with pytest.raises(RefusedError, match="has 2 instances of plugin instances, which others does not know"):
+        with pytest.raises(RefusedError, match="has 2 machines of plugin instances, which others cannot manage"):
             await site.commit(2, **elsewhere)
         await site.commit(0)
         await site.converged()
@@ -98,7 +98,7 @@ def test_a_group_that_is_being_destroyed_stays_with_its_plugin_too() -> None:
         site.instances.stuck = {"i-001"}
         with pytest.raises(RejectedError):
             await site.groups.destroy("g")
-        with pytest.raises(RefusedError, match="has 1 instances of plugin instances, which others does not know"):
+        with pytest.raises(RefusedError, match="has 1 machines of plugin instances, which others cannot manage"):
             await site.commit(2, **elsewhere)
         site.instances.stuck = set()
         await site.groups.destroy("g")

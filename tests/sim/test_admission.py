@@ -37,7 +37,7 @@ def test_one_manager_is_left_only_where_it_is_there_already(way: tuple[int, ...]
         async with sim.running():
             await sim.apply(named(10, 11, 12))
             await sim.converged(200)
-            with pytest.raises(RefusedError, match="would be left with one manager"):
+            with pytest.raises(RefusedError, match="cannot reduce group managers to the new manager"):
                 await sim.apply(named(20))
             await sim.apply(named(*way))
             await sim.converged(600)
@@ -63,7 +63,7 @@ def test_managers_are_not_given_another_cluster(way: str, freed: bool) -> None:
                 await core.free(MANAGERS, "sim")
                 await sim.clock.sleep(20)
             await refused(
-                sim, way, "holds the managers of cluster managers, and its Swarm", on(named(10, 11, 12), "blue")
+                sim, way, "holds the managers of cluster managers. Moving them", on(named(10, 11, 12), "blue")
             )
             await sim.apply(named(10, 11, 12))
             await sim.converged(200)
@@ -113,7 +113,7 @@ def test_one_manager_that_was_freed_is_not_replaced_when_it_is_taken_back() -> N
             await core.free(MANAGERS, "sim")
             changed = named(10)
             changed["Properties"]["Instance"]["Properties"] = {"Note": "two"}
-            await refused(sim, "apply", "one manager, and this spec needs a new machine", changed)
+            await refused(sim, "apply", "one manager, and this spec would replace its machine", changed)
 
     run(main)
 
@@ -133,7 +133,7 @@ def test_managers_are_not_brought_to_one_that_would_need_a_new_machine(way: str)
         async with sim.running():
             await sim.apply(sized("900MiB", 10, 11, 12))
             await sim.converged(200)
-            await refused(sim, way, "left with one manager, and this spec needs a new machine", sized("1GiB", 10))
+            await refused(sim, way, "left with one manager, and this spec would replace its machine", sized("1GiB", 10))
             await sim.apply(sized("900MiB", 10))
             await sim.converged(600)
             assert slots(sim) == {"10.9.0.10"}
@@ -236,7 +236,7 @@ def test_machines_stay_with_the_plugin_that_knows_them(way: str, freed: bool) ->
         assert sim.core is not None
         if freed:
             await sim.core.free(BOXES, "sim")
-        await refused(sim, way, "group boxes has 3 instances of plugin instance-sim, which other", boxes("other"))
+        await refused(sim, way, "group boxes has 3 machines of plugin instance-sim, which other", boxes("other"))
         assert other.attempts == []
 
     with_boxes(body)
@@ -260,7 +260,7 @@ def test_a_plugin_has_other_names_and_an_empty_group_may_have_another_one() -> N
 async def rolled_back(sim: Simulation, generation: int) -> None:
     """A rollback is refused as an apply would be (W48)."""
     assert sim.core is not None
-    with pytest.raises(RefusedError, match="which instance-sim does not know"):
+    with pytest.raises(RefusedError, match="which instance-sim cannot manage"):
         await sim.core.rollback(BOXES, generation, "sim")
 
 
@@ -272,7 +272,7 @@ def test_a_group_that_is_paused_stays_with_its_plugin_also_while_it_is_empty() -
         await sim.core.pause(BOXES, "sim")
         await sim.apply(boxes(size=0))
         await sim.until(lambda _: not sim.world.group("boxes"), 60)
-        await refused(sim, "apply", "group boxes is paused, .*: resume it first", boxes("other"))
+        await refused(sim, "apply", "group boxes while it is paused. Resume it first", boxes("other"))
         await sim.core.resume(BOXES, "sim")
         await sim.apply(boxes("other"))
         await sim.converged(60)
@@ -288,7 +288,7 @@ def test_a_plugin_that_can_t_be_asked_may_have_machines_unless_they_were_freed()
         await sim.apply(boxes("other"))
         await sim.converged(60)
         other.silent = True
-        await refused(sim, "apply", "may have instances of plugin other, .* free the group", boxes())
+        await refused(sim, "apply", "may have machines of plugin other, .* free the group", boxes())
         assert sim.core is not None
         await sim.core.free(BOXES, "sim")
         await sim.apply(boxes())
@@ -305,6 +305,6 @@ def test_what_is_on_its_way_from_a_plugin_counts_as_there() -> None:
         other.provision_s = 300.0
         await sim.apply(boxes("other"))
         await sim.clock.sleep(10)
-        await refused(sim, "apply", "is getting instances of plugin other", boxes())
+        await refused(sim, "apply", "is creating machines with plugin other", boxes())
 
     with_boxes(body)

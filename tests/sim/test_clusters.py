@@ -136,7 +136,7 @@ def test_who_names_a_cluster_that_is_not_there_is_told_which_there_are() -> None
     ("cluster", "actions", "told"),
     [
         ("pord", 0, "there is no cluster pord; there are managers, prod"),
-        ("", 0, "there are several clusters (managers, prod): say which with Cluster"),
+        ("", 0, "there are several clusters (managers, prod): set Cluster in the spec"),
         ("managers", 1, ""),
     ],
 )
@@ -161,7 +161,7 @@ def test_a_stored_group_and_the_settings_can_t_both_have_a_cluster_of_one_name()
             await sim.converged(60)
         sim.static = (StaticCluster("managers", ("sim://machine-1",)),)
         life = sim.begin()
-        with pytest.raises(RefusedError, match="the settings have a cluster managers, and the managers of a stored"):
+        with pytest.raises(RefusedError, match="cluster managers is defined both in the settings and by a manager"):
             await life.task
         sim.static = ()
         async with sim.running():
@@ -240,12 +240,12 @@ def test_a_removal_is_not_over_while_its_cluster_has_left_the_settings(kind: str
         async with sim.running():
             await sim.clock.sleep(40)
             [view] = await sim.views()
-            assert "on cluster prod, and the settings have none of this name any more" in " ".join(view.waiting)
+            assert "on cluster prod, which is no longer in the settings" in " ".join(view.waiting)
             await sim.delete(workload())
             await sim.clock.sleep(600)
             [view] = await sim.views()
             assert (view.removed, running(sim, kind)) == (True, ran)
-            assert "on cluster prod, and the settings have none of this name any more" in " ".join(view.waiting)
+            assert "on cluster prod, which is no longer in the settings" in " ".join(view.waiting)
             assert sim.core is not None
             if way == "free":
                 await sim.core.free(WEB, "sim")
@@ -281,7 +281,7 @@ def test_containers_are_removed_before_another_life_begins_elsewhere(silent: boo
             await sim.clock.sleep(60 if silent else 1)
             if silent:
                 [view] = await sim.views()
-                assert "deleted of it on cluster lab has to go first" in " ".join(view.waiting)
+                assert "until the old containers on cluster lab are removed" in " ".join(view.waiting)
                 assert not view.converged
                 assert not new.containers
                 old.boot()
@@ -309,7 +309,7 @@ def test_a_workload_does_not_move_to_another_cluster_and_is_removed_from_where_i
             await sim.apply(workload(count=3) | {"Cluster": elsewhere})
             await sim.clock.sleep(40)
             [view] = await sim.views()
-            assert "it is on cluster prod, and a workload does not move" in " ".join(view.waiting)
+            assert "cannot move the workload from cluster prod" in " ".join(view.waiting)
             assert sim.world.running("web") == 5
         await sim.apply(workload(count=3))
         await sim.until(lambda _: sim.world.running("web") == 3, 60)

@@ -150,7 +150,7 @@ def updated_as(document: dict[str, object], updating: dict[str, object]) -> dict
 
 
 BOTH = (workers(2, Size="big"), workload(count=6, image="web:2"))
-WAITS = ("waiting: machines of group/workers come and go for its newer spec",)
+WAITS = ("waiting: machines of group/workers are being added, replaced or removed",)
 
 
 def image(sim: Simulation) -> str:

@@ -16,7 +16,7 @@ from tests.sim.loop import run
 from tests.sim.ways import WAYS, on, refused
 
 WORKERS, MA = Key.parse("group/workers"), Key.parse("group/ma")
-LEAVES = "has machines in cluster ma. With this spec they would be destroyed without a drain"
+LEAVES = "has machines in cluster ma. This spec would destroy them without a drain"
 
 
 def managers(name: str, address: str) -> dict[str, Any]:
@@ -82,7 +82,7 @@ def test_workers_without_the_tag_that_tells_their_swarm_are_where_their_spec_had
         for machine in sim.world.group("workers"):
             tags = {name: value for name, value in machine.spec.tags.items() if name != "swarm-id"}
             sim.world.instances._machines.tag(machine, replace(machine.spec, tags=tags))
-        await refused(sim, "apply", "has machines that may be in cluster ma. With", on(workers(2), "mb"))
+        await refused(sim, "apply", "has machines that may be in cluster ma. This", on(workers(2), "mb"))
 
     in_two(body)
 
@@ -117,7 +117,7 @@ def test_workers_that_have_left_join_the_other_cluster_and_are_not_rolled_back_w
 def test_workers_that_are_being_removed_come_back_elsewhere_when_they_are_gone() -> None:
     async def body(sim: Simulation) -> None:
         await sim.delete(workers(2))
-        with pytest.raises(RefusedError, match=f"{LEAVES}.*: apply it again when it is gone"):
+        with pytest.raises(RefusedError, match=f"{LEAVES}.* Wait until the group is deleted"):
             await sim.apply(on(workers(2), "mb"))
         await sim.until(lambda views: all(v.name != "workers" for v in views), 200)
         await sim.apply(on(workers(2), "mb"))
@@ -177,7 +177,7 @@ def test_a_paused_group_of_workers_stays_in_its_swarm_also_while_it_is_empty() -
         await sim.core.pause(WORKERS, "sim")
         await sim.apply(on(workers(0), "ma"))
         await sim.until(lambda _: not sim.world.group("workers"), 200)
-        await refused(sim, "apply", "workers is paused", on(workers(2), "mb"))
+        await refused(sim, "apply", "workers while it is paused", on(workers(2), "mb"))
         await sim.apply(combo(workers(2), "ma"))
 
     in_two(body)
@@ -196,9 +196,9 @@ def test_workers_that_are_on_their_way_to_a_cluster_count_as_its_own() -> None:
             del slow["Properties"]["Images"]
             await sim.apply(on(slow, "ma"))
             await sim.clock.sleep(10)
-            await refused(sim, "plan", "has machines that may be in cluster ma. With", on(slow, "mb"))
+            await refused(sim, "plan", "has machines that may be in cluster ma. This", on(slow, "mb"))
             other.silent = True
-            await refused(sim, "plan", r"has machines that may be in cluster ma \(.+\). With", on(slow, "mb"))
+            await refused(sim, "plan", r"has machines that may be in cluster ma \(.+\). This", on(slow, "mb"))
 
     run(main)
 

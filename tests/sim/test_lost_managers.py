@@ -128,7 +128,7 @@ def test_a_swarm_that_lost_its_majority_is_recovered(seed: int, left: int, disks
         if left > 1:
             with pytest.raises(RefusedError, match="several managers"):
                 await sim.core.recover("managers", "", "sim", confirmed=True)
-        with pytest.raises(RefusedError, match=f"is no manager .* those are: {min(survivors)}"):
+        with pytest.raises(RefusedError, match=f"is not a surviving manager .* one of: {min(survivors)}"):
             await sim.core.recover("managers", "10.9.0.99", "sim", confirmed=True)
         dry = await sim.core.recover("managers", survivors[0], "sim", confirmed=False)
         assert (dry.managers, dry.group, dry.recovered, swarm.has_quorum()) == (count, "group/managers", False, False)

@@ -68,7 +68,7 @@ def test_managers_that_others_need_can_t_be_removed_all_the_same(origin: str) ->
     async def body(sim: Simulation) -> None:
         await second(sim, origin)
         async with sim.running():
-            with pytest.raises(RefusedError, match="group/workers, workload/web would lose their cluster"):
+            with pytest.raises(RefusedError, match="still used by group/workers, workload/web"):
                 await sim.delete(managers(1))
             assert sim.core is not None
             sim.ending |= {"managers", "workers"}
@@ -103,7 +103,7 @@ def test_workers_of_whom_nobody_knows_where_they_are_are_left_alone_until_it_is_
             assert "there are several clusters" in " ".join(view.waiting)
             assert not view.converged
             for cascade in (False, True):
-                with pytest.raises(RefusedError, match=r"group/workers may be on the cluster .* name the Cluster"):
+                with pytest.raises(RefusedError, match=r"cannot tell whether .* used by group/workers\. Set Cluster"):
                     assert sim.core is not None
                     await sim.core.remove(MANAGERS, "sim", cascade)
         sim.static = ()
@@ -148,7 +148,7 @@ def test_workers_whose_cluster_has_left_the_settings_are_left_alone_and_told_wha
             await sim.clock.sleep(LONG_S)
             assert {m.id for m in sim.world.group("workers")} == before
             [view] = [v for v in await sim.views() if v.name == "workers"]
-            assert "joined cluster prod, and there is none of this name any more" in " ".join(view.waiting)
+            assert "joined cluster prod, which no longer exists" in " ".join(view.waiting)
             await sim.delete(workers(3))
             await sim.clock.sleep(60)
             [view] = [v for v in await sim.views() if v.name == "workers"]
@@ -171,7 +171,7 @@ def test_workers_stay_when_they_are_freed_and_applied_again_to_a_cluster_that_ha
             await sim.clock.sleep(LONG_S)
             [view] = await sim.views()
             told = [c.message for c in view.conditions if c.type is ConditionType.PROGRESSING]
-            assert "apply it again where only the cluster's name has changed" in told[0]
+            assert "only renamed, free the group and apply it again" in told[0]
             assert sim.core is not None
             await sim.core.free(Key.parse("group/workers"), "sim")
             await sim.apply(workers(2))
@@ -237,7 +237,7 @@ def test_what_is_deleted_and_applied_elsewhere_at_once_begins_there_when_the_old
             await sim.apply(on("managers"))
             await sim.clock.sleep(40)
             [view] = [v for v in await sim.views() if v.name == "web"]
-            assert "it is on cluster second, and a workload does not move" in " ".join(view.waiting)
+            assert "cannot move the workload from cluster second" in " ".join(view.waiting)
 
     run(main)
 
@@ -258,7 +258,7 @@ def test_what_is_applied_elsewhere_waits_while_nobody_knows_whether_the_old_is_g
             await sim.clock.sleep(100)
             assert services(sim) == {"managers": 1, "second": 0}
             [view] = [v for v in await sim.views() if v.name == "web"]
-            assert "deleted of it on cluster managers has to go first" in " ".join(view.waiting)
+            assert "until the old containers on cluster managers are removed" in " ".join(view.waiting)
             assert not view.converged
             if way == "free":
                 assert sim.core is not None

@@ -98,7 +98,7 @@ def test_a_group_that_can_not_be_read_keeps_its_machines(name: str) -> None:
         before = set(sim.world.machines)
         await change(sim, f"spec/group/{name}", lambda value: BROKEN)
         async with sim.running() as core:
-            with pytest.raises(RefusedError, match="nobody knows which plugins"):
+            with pytest.raises(RefusedError, match="the plugins of its machines are unknown"):
                 await core.remove(Key(Kind.GROUP, name), "sim", cascade=True)
             await sim.apply(workload("api", 3))
             await sim.until(lambda views: all(v.converged for v in views if v.name != name), 100.0)

@@ -194,8 +194,8 @@ def _paused(before: Before) -> list[str]:
     pause = before.document.paused
     if pause is None or pause.automatic or before.document.removed:
         return []
-    then = "apply it as it was and resume it first" if before.freed else "resume it first"
-    return [f"group {before.spec.id} is paused, and its machines follow a spec that this one does not fit: {then}"]
+    then = "Apply its previous spec and resume it first" if before.freed else "Resume it first"
+    return [f"cannot change the instance plugin or cluster of group {before.spec.id} while it is paused. {then}"]
 
 
 def _unknown_to(spec: GroupSpec, before: Before, present: Present) -> list[str]:
@@ -203,16 +203,16 @@ def _unknown_to(spec: GroupSpec, before: Before, present: Present) -> list[str]:
     group, old, new = spec.id, before.spec.instance.plugin, spec.instance.plugin
     if present.silent and not before.freed:
         return [
-            f"group {group} may have instances of plugin {old}, which {new} does not know, and it can't be asked: "
-            f"{present.silent}. Have {old} answer, or free the group, which leaves its machines as they are"
+            f"group {group} may have machines of plugin {old}, which {new} cannot manage. Listing them failed: "
+            f"{present.silent}. Check that {old} is running, or free the group to leave its machines unmanaged"
         ]
     if present.listed:
-        there = f"has {len(present.listed)} instances of plugin {old}"
+        there = f"has {len(present.listed)} machines of plugin {old}"
     elif present.making:
-        there = f"is getting instances of plugin {old}"
+        there = f"is creating machines with plugin {old}"
     else:
         return []
-    return [f"group {group} {there}, which {new} does not know: {way_out(before)}, or give the new one another ID"]
+    return [f"group {group} {there}, which {new} cannot manage. {way_out(before)}, or give the new group another ID"]
 
 
 def _undrained(before: Before, present: Present, homes: Homes, hosted: bool) -> list[str]:
@@ -232,33 +232,33 @@ def _undrained(before: Before, present: Present, homes: Homes, hosted: bool) -> 
     else:
         return []
     return [
-        f"group {before.spec.id} has machines {there}. With this spec they would be destroyed without a drain, and "
-        f"their nodes left behind: {way_out(before)}, or give the new one another ID"
+        f"group {before.spec.id} has machines {there}. This spec would destroy them without a drain and leave their "
+        f"nodes in the Swarm. {way_out(before)}, or give the new group another ID"
     ]
 
 
 def way_out(before: Before) -> str:
     """How the machines are let go in good order first."""
     if before.freed:
-        return "apply it as it was before it was freed, and then remove it"
+        return "Apply the spec that the group had before it was freed and delete it"
     if before.document.removed:
-        return "apply it again when it is gone"
-    return "remove it first" if before.spec.allocation.logical_ids else "bring it to size 0, or remove it, first"
+        return "Wait until the group is deleted"
+    return "Delete the group first" if before.spec.allocation.logical_ids else "Scale the group to 0 or delete it first"
 
 
 # --- What is well-formed and would do harm to what is there: it is refused before anything of it is stored.
 
-_OTHER_NAME = "give the group another ID, or the cluster of the settings another name"
+_OTHER_NAME = "Give the group another ID, or rename the cluster in the settings"
 
 _ROLL_OF_ONE = (
-    "this spec needs a new machine for it: replacing it would lose the Swarm. Add managers first (3 logical IDs, the "
-    "properties as they are), or keep the properties as they are"
+    "this spec would replace its machine, which would destroy the Swarm. Keep the current properties, or scale to 3 "
+    "logical IDs before you change them"
 )
 """semantics.md N4, N7."""
 
 _ROLL_TO_ONE = (
-    "this spec needs a new machine for it: replacing it then would lose the Swarm. Keep its properties as they are, or "
-    "change them while there are more (of 3 with Updating.MaxUnavailable: 1), and bring it to one after that"
+    "this spec would replace its machine, which would destroy the Swarm. Keep the current properties, or change them "
+    "first and scale down afterwards (3 managers need Updating.MaxUnavailable: 1)"
 )
 """Most of the managers would be gone before anybody is told that the last one stays as it is."""
 
@@ -305,7 +305,7 @@ class Harm:
         cluster = (membership.cluster or spec.id) if membership and membership.role is Role.MANAGER else ""
         if not self._static.has(cluster):
             return []
-        return [f"group {spec.id} would form cluster {cluster}, and the settings have one of that name: {_OTHER_NAME}"]
+        return [f"group {spec.id} would form cluster {cluster}, which the settings already define. {_OTHER_NAME}"]
 
     async def _of_managers(self, spec: GroupSpec, before: Before) -> list[str]:
         """Those that were freed are managers as long as their machines are there."""
@@ -328,20 +328,19 @@ class Harm:
         if (cluster, founded.elsewhere) == (wanted.cluster or spec.id, wanted.elsewhere):
             return []
         return [
-            f"group {spec.id} holds the managers of cluster {cluster}, and its Swarm would be lost with them: they "
-            "can't be given another one. Keep it as it is, and give those of another cluster a group of their own"
+            f"group {spec.id} holds the managers of cluster {cluster}. Moving them to another cluster would destroy "
+            "the Swarm. Create a separate group for the other cluster"
         ]
 
     def _of_ids(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
         """The one manager that is to be left has to be there already: a Swarm can't be handed over from the last."""
         before, after = old.allocation.logical_ids, spec.allocation.logical_ids
         if len(before) == 1 and before[0] not in after:
-            return [f"group {spec.id} has one manager, {before[0]}: without it the Swarm is lost"]
+            return [f"group {spec.id} has one manager, {before[0]}: removing it would destroy the Swarm"]
         if len(after) == 1 and after[0] not in before:
             return [
-                f"group {spec.id} would be left with one manager, {after[0]}, which is none of those that it has, and "
-                f"the last of them can't be removed for it: keep one of {', '.join(before)}, or have {after[0]} in "
-                "beside some of them first"
+                f"cannot reduce group {spec.id} to the new manager {after[0]} alone. Keep one existing manager "
+                f"({', '.join(before)}), or add {after[0]} first and scale down afterwards"
             ]
         return []
 
@@ -368,7 +367,7 @@ class Harm:
 
 def _half_gone(spec: GroupSpec) -> str:
     """Managers whose cluster is removed leave without ceremony (N16): those that are left may be no majority."""
-    return f"group {spec.id} is being removed, and its Swarm with it: apply it again when it is gone"
+    return f"group {spec.id} and its Swarm are being deleted. Apply the spec again when the deletion is complete"
 
 
 # --- Of what kind the cluster is that a workload is sent to: told before anything of it is stored.

@@ -77,7 +77,7 @@ class Adopter:
         """One that was chosen, as it is now. RejectedError: it can't be adopted; NotReadyError: nobody tells."""
         found, image = await self.engine(source).container(id), await self._image(source)
         if found is None or image is None:
-            raise NotReadyError(f"container {id[:12]} can't be adopted: {source} does not tell how it is")
+            raise NotReadyError(f"container {id[:12]} can't be adopted: inspecting it on {source} failed")
         if why := mismatch(self.spec, found, image):
             raise RejectedError(f"container {found.name} on {source} can't be adopted: {why}")
 
@@ -85,7 +85,7 @@ class Adopter:
         if found.stale or images[found.source] is None:
             return "its engine does not answer"
         if found.source not in self.sources:
-            return "not where Constraints allow"
+            return "its engine does not match Constraints"
         return mismatch(self.spec, found.container, images[found.source] or "")
 
     async def _images(self, sources: Iterable[str]) -> Mapping[str, str | None]:
@@ -104,7 +104,7 @@ class Adopter:
 
 def _unheard(listing: Listing) -> str:
     """Else more could be adopted than are missing, and those that are too many would be removed."""
-    return f"{', '.join(sorted(listing.unlisted))} did not tell yet what is there" if listing.unlisted else ""
+    return f"waiting for the container list of {', '.join(sorted(listing.unlisted))}" if listing.unlisted else ""
 
 
 def place_of(
@@ -135,7 +135,7 @@ def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]
         if id in slots:
             continue
         full = place.room_on is not None and held[source] >= place.room_on.get(source, 0)
-        refused[id] = mismatches.get(id, "more than are asked for" if full or len(slots) >= place.room else "")
+        refused[id] = mismatches.get(id, "surplus" if full or len(slots) >= place.room else "")
         if not refused[id]:
             del refused[id]
             slots[id] = next(free)
@@ -172,9 +172,9 @@ def left_alone(workload: str, unowned: Iterable[Found], refused: Mapping[str, st
         return ""
     names = ", ".join(_told(f, refused.get(f.container.id, "")) for f in there[:NAMED_MAX])
     more = f" and {len(there) - NAMED_MAX} more" if len(there) > NAMED_MAX else ""
-    advice = "remove those that are not needed" if refused else "remove them, or have those adopted that match: --adopt"
+    advice = "Remove them if they are not needed" if refused else "Remove them, or take over matching ones with --adopt"
     return (
-        f"left alone, for skep has not made them, though they bear the label {STATE_LABEL}={workload}: {names}{more}; "
+        f"these containers have the label {STATE_LABEL}={workload} but were not created by skep: {names}{more}. "
         f"{advice}"
     )
 
@@ -229,7 +229,7 @@ class Adoptions:
         stored = await self._store.get(spec_path(key))
         document = decode(SpecDocument, stored.value) if stored else None
         if document is None or document.removed or document.uid != uid:
-            raise NotReadyError(f"{key} was removed meanwhile, and adopts nothing")
+            raise NotReadyError(f"adoption cancelled: {key} was deleted")
 
     async def _read(self, key: Key) -> tuple[dict[str, Adopted], int]:
         stored = await self._store.get(adopted_path(key))

@@ -45,7 +45,7 @@ PATIENCE_MAX_S = 30.0
 NO_LEADER = "has no leader"
 
 NO_SWARM = {
-    ClusterKind.ENGINE: "its engines stand alone (docker swarm init makes a Swarm of one)",
+    ClusterKind.ENGINE: "it consists of plain Engines (`docker swarm init` creates a Swarm)",
     ClusterKind.WORKER: "the settings name a worker of a Swarm; name its managers",
     ClusterKind.CLASSIC: "it is a classic Swarm, which machines can't join",
     ClusterKind.MIXED: "its engines don't belong together; name the managers of one Swarm",
@@ -171,7 +171,7 @@ class ClusterBook:
             return "does not answer"
         if info.control and info.cluster_id == cluster_id:
             return ""
-        return "is in another Swarm" if info.control else NO_LEADER if info.error else "is no manager"
+        return "is in another Swarm" if info.control else NO_LEADER if info.error else "is not a manager"
 
     async def claim_bootstrap(self, name: str, member: str, lapsed: str = "") -> ClusterState:
         """Name the only member that may init this cluster; the first call wins for good (semantics.md N9).
@@ -282,7 +282,7 @@ def _state_of(sight: ClusterSight) -> ClusterState:
         errors = "; ".join(e.error for e in sight.engines if e.error)
         raise NotReadyError(f"no engine of cluster {sight.name} has answered yet{f': {errors}' if errors else ''}")
     if sight.kind is not ClusterKind.SWARM:
-        raise NotReadyError(f"cluster {sight.name} is no Swarm: {NO_SWARM[sight.kind]}")
+        raise NotReadyError(f"cluster {sight.name} is not a Swarm: {NO_SWARM[sight.kind]}")
     managers = [e for e in sight.engines if e.kind is ClusterKind.SWARM and e.answers]
     cluster_id = next((e.cluster_id for e in sight.engines if e.cluster_id), "")
     return ClusterState(sight.name, cluster_id, managers=tuple(ClusterManager(e.source, e.endpoint) for e in managers))
@@ -295,7 +295,7 @@ def unplaced(name: str, names: Sequence[str]) -> str:
         return "" if name in names else f"there is no cluster {name}; {_in_words(names)}"
     if not names:
         return f"there is no cluster yet: {_in_words(names)}"
-    return f"there are several clusters ({', '.join(names)}): say which with Cluster" if len(names) > 1 else ""
+    return f"there are several clusters ({', '.join(names)}): set Cluster in the spec" if len(names) > 1 else ""
 
 
 def _in_words(names: Sequence[str]) -> str:
@@ -457,9 +457,9 @@ def why_astray(place: Place, record: Record, names: Sequence[str]) -> str:
     if place.cluster in names or place.cluster != record.made_in:
         return ""
     return (
-        f"its machines joined cluster {place.cluster}, and there is none of this name any more: give it back to the "
-        "settings, name another with Cluster, which takes new machines, or free the group (and apply it again where "
-        "only the cluster's name has changed)"
+        f"its machines joined cluster {place.cluster}, which no longer exists. Add it to the settings again, set "
+        "Cluster to another one (this replaces the machines), or free the group. If the cluster was only renamed, "
+        "free the group and apply it again"
     )
 
 
@@ -469,4 +469,4 @@ def removed_first(place: Place, places: Sequence[Place]) -> str:
     first = [p for p in others if p.key.kind is Kind.WORKLOAD and p.removed]
     if place.role is Role.MANAGER:
         first = others
-    return f"{', '.join(str(p.key) for p in first)} must go first" if first else ""
+    return f"{', '.join(str(p.key) for p in first)} must be deleted first" if first else ""

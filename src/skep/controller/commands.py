@@ -66,7 +66,7 @@ class Intake:
         readable = [one for one, of_one in hidden if not of_one]
         await self._validator.check(readable, (*faults, *(fault for _, of_one in hidden for fault in of_one)))
         if not parsed:
-            raise InvalidError([Fault("holds no group and no workload", file=f.name) for f in files])
+            raise InvalidError([Fault("contains no group or workload", file=f.name) for f in files])
         specs = [p.spec for p in parsed]
         await self._clashes.refuse(specs)
         await self._harm.refuse(specs)
@@ -179,7 +179,7 @@ class Intake:
         dependants = _dependants(keys, places)
         if dependants and not cascade:
             names = ", ".join(str(p.key) for p in dependants)
-            raise RefusedError(f"{names} would lose their cluster; remove them too with --cascade, or first")
+            raise RefusedError(f"the cluster is still used by {names}. Delete these first, or use --cascade")
         changes = []
         for key in sorted(keys | {p.key for p in dependants}, key=lambda k: (k.kind is Kind.GROUP, k.name)):
             changes.append(await self._mark(key, author, again))
@@ -228,7 +228,7 @@ class Intake:
         for _ in range(TRIES):
             document = await self._catalog.sound(key)
             if document.removed:
-                raise RefusedError(f"{key} is being removed")
+                raise RefusedError(f"{key} is being deleted")
             await self._require(key, if_generation)
             spec, author = await step(document)
             try:
@@ -289,7 +289,7 @@ class Intake:
         for _ in range(TRIES):
             document = await self._catalog.sound(key)
             if document.removed:
-                raise RefusedError(f"{key} is being removed")
+                raise RefusedError(f"{key} is being deleted")
             if document.paused is not None and not document.paused.automatic:
                 return ChangeView(str(key), "unchanged", document.generation)
             author = self._author(who, why)
@@ -355,7 +355,7 @@ def _dependants(keys: set[Key], places: Sequence[Place]) -> list[Place]:
     others = [p for p in places if p.key not in keys and not p.removed]
     if unclear := [str(p.key) for p in others if lost and p.unclear and p.role is Role.WORKER]:
         raise RefusedError(
-            f"{', '.join(unclear)} may be on the cluster that would be lost, and nobody knows: name the Cluster of "
-            "each, or remove or free it first"
+            f"cannot tell whether the cluster is still used by {', '.join(unclear)}. Set Cluster in each of these "
+            "groups, or delete or free them first"
         )
     return [p for p in others if p.cluster in lost]

@@ -49,7 +49,7 @@ class Clashes:
             for other in there.values():
                 why = self._why_not_both(spec, other)
                 if why and not self._was_so(before, spec.key, other.key):
-                    yield f"group {spec.id} can't be beside group {other.id}: {why}"
+                    yield f"group {spec.id} conflicts with group {other.id}: {why}"
             there[spec.key] = spec
 
     async def _of_machines(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> list[str]:
@@ -67,8 +67,8 @@ class Clashes:
             new = [id for id in spec.allocation.logical_ids if id not in known and _is_address(id)]
             holders = await self._holders(spec) if new else {}
             told += [
-                f"group {spec.id} can't have the address {address}: a machine of group {holders[address]} has it; "
-                f"write {holders[address]}, or choose other LogicalIDs"
+                f"group {spec.id} cannot use the address {address}: a machine of group {holders[address]} has it. Use "
+                f"the ID {holders[address]} to update that group, or choose other LogicalIDs"
                 for address in new
                 if address in holders and holders[address] not in yielding
             ]
@@ -88,14 +88,17 @@ class Clashes:
 
     def _why_not_both(self, one: GroupSpec, other: GroupSpec) -> str:
         if one.id.casefold() == other.id.casefold():
-            return f"their IDs differ in case alone; write {other.id}, or choose another ID"
+            return f"their IDs differ only in case. Use the ID {other.id} to update that group, or choose another ID"
         if not self._is_same_plugin(one, other):
             return ""
         taken = {*one.allocation.logical_ids} & {*other.allocation.logical_ids}
         addresses = sorted(filter(_is_address, taken))
         if not addresses:
             return self._clash(one, other)
-        return f"both have the addresses {', '.join(addresses)}; write {other.id}, or choose other LogicalIDs"
+        return (
+            f"both use the addresses {', '.join(addresses)}. Use the ID {other.id} to update that group, or choose "
+            "other LogicalIDs"
+        )
 
     def _clash(self, one: GroupSpec, other: GroupSpec) -> str:
         """What their plugin says of both."""
@@ -132,8 +135,8 @@ class Clashes:
             return []
         places = self._clusters(applied, stored)
         return [
-            f"workload {name} can't be beside workload {first}: cluster {places[name]} is a Swarm, for which "
-            f"their names are the same; write {first}, or choose another name"
+            f"workload {name} conflicts with workload {first}: cluster {places[name]} is a Swarm, which ignores case "
+            f"in names. Use the name {first} to update that workload, or choose another name"
             for first, name in twins
             if places[name] == places[first] and await self._is_swarm(places[name])
         ]
@@ -161,7 +164,7 @@ class Clashes:
                     is_new = _is_taken(port, pair, there) and not _is_taken(port, pair, before)
                     if is_new and await self._is_swarm(places[spec.name]):
                         told[port, pair] = (
-                            f"workload {spec.name} can't be beside workload {other}: both publish port {port} on the "
+                            f"workload {spec.name} conflicts with workload {other}: both publish port {port} on the "
                             f"Swarm {places[spec.name]}; choose another port"
                         )
         return list(told.values())

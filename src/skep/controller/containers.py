@@ -274,8 +274,8 @@ class ContainerActuator:
             places = ", ".join(sorted({f.source for f in self.foreign}))
             name = self._workload.spec.name
             raise RejectedError(
-                f"NameConflict: there are containers of another {name} of this controller's name on {places}; "
-                "remove them, choose another name, or have them replaced with --adopt"
+                f"NameConflict: containers of another workload {name} with the same controller name exist on {places}. "
+                "Remove them, choose another name, or replace them with --adopt"
             )
 
     async def _found(self, engine: Engine, entry: Entry) -> Container | None:
@@ -283,7 +283,7 @@ class ContainerActuator:
         name = self._name(entry)
         found = await engine.container(name)
         if found is not None and found.labels.get(container_spec.REQUEST_LABEL) != entry.request:
-            raise RejectedError(f"NameConflict: there is a container {name} on {entry.source} that is not skep's")
+            raise RejectedError(f"NameConflict: container {name} on {entry.source} was not created by skep")
         return found
 
     async def _created(self, engine: Engine, desired: Desired, entry: Entry) -> Container:
@@ -399,7 +399,7 @@ class ContainerActuator:
     def _engine(self, source: str) -> Engine:
         """The engine to act on. Whether it answers, its next listing tells: an act fails for many reasons."""
         if not source:
-            raise NotReadyError(f"it is not known yet on which engine of cluster {self._workload.cluster} it is")
+            raise NotReadyError(f"the container's engine in cluster {self._workload.cluster} is not known yet")
         return self._book.engine(self._workload.cluster, source)
 
 
@@ -419,7 +419,7 @@ def _marks_of(container: Container, adopted: Mapping[str, Adopted]) -> _Marks:
 def _not_shown(container: str, source: str) -> NotReadyError:
     """W26, on a manager that answers from its memory (semantics.md 5.4): what it does not know may be there, and a
     second one of the same name could land on another engine."""
-    return NotReadyError(f"whether {container} is there shows when {source} has looked at its engines again")
+    return NotReadyError(f"cannot tell yet whether {container} exists; waiting for {source} to refresh its list")
 
 
 def _mapping(value: Json) -> dict[str, Json]:

@@ -152,8 +152,8 @@ class Core:
         both = sorted((await self._formed()) & set(self._world.static.names()))
         if both:
             raise RefusedError(
-                f"the settings have a cluster {both[0]}, and the managers of a stored group form a Swarm of that name: "
-                "give the cluster of the settings another name"
+                f"cluster {both[0]} is defined both in the settings and by a manager group. Rename the cluster in the "
+                "settings"
             )
 
     async def _formed(self) -> frozenset[str]:
@@ -435,7 +435,7 @@ class Core:
         group = next((str(p.key) for p in places if p.cluster == cluster and p.role is Role.MANAGER), "")
         if confirmed:
             await recovery.go_on_from(cluster, survivor)
-            said = f"cluster {cluster} goes on from manager {survivor.name} {told(who, why)}"
+            said = f"cluster {cluster} was recovered from manager {survivor.name} {told(who, why)}"
             self._journal.say(group or f"cluster/{cluster}", "Recovered", said)
             await self._journal.flush()
             self._world.hub.cluster_changed(cluster)

@@ -44,7 +44,11 @@ class Drains:
     async def hold(self, share: Share) -> str:
         """Why no machine of the key may be drained now; empty where one may."""
         away = [str(key) for key in share.beside if await self._is_away(key, share.drain_wait_s)]
-        return f"a machine of {', '.join(away)} is away, and a Swarm spares one at a time" if away else ""
+        return (
+            f"a machine of {', '.join(away)} is leaving or joining; only one machine of a Swarm is drained at a time"
+            if away
+            else ""
+        )
 
     async def _is_away(self, key: Key, drain_wait_s: float) -> bool:
         ledger, seen = (await self._records.read(key)).ledger, self._look(key)

@@ -390,5 +390,5 @@ def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:
 
 def _in_words(state: EngineState) -> str:
     if not state.answers and not state.error:
-        return f"{state.source} is asked"
+        return f"{state.source} is being probed"
     return f"{state.source} {'answers' if state.answers else 'is lost' if state.lost else 'is silent'}"

@@ -211,5 +211,5 @@ class Watch:
             try:
                 await follow()
             except SkepError as error:
-                log.debug("a stream of changes ended", error=str(error))
+                log.debug("event stream ended", error=str(error))
             await self._clock.sleep(RETRY_S)

@@ -54,11 +54,11 @@ class Groups:
 
     async def image_to_come(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
         late = [str(d.key) for d in self._on(cluster, world) if not d.removed and await self._lacks(d, image)]
-        return f"{', '.join(late)} does not hold {image} yet" if late else ""
+        return f"image {image} is not yet loaded on all machines of {', '.join(late)}" if late else ""
 
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
         moving = [str(d.key) for d in self._on(cluster, world) if await self._is_moving(d)]
-        return f"machines of {', '.join(moving)} come and go for its newer spec" if moving else ""
+        return f"machines of {', '.join(moving)} are being added, replaced or removed" if moving else ""
 
     def _on(self, cluster: str, world: Sequence[SpecDocument]) -> list[SpecDocument]:
         here = {p.key for p in self._topology.places(world) if p.cluster == cluster and p.key.kind is Kind.GROUP}

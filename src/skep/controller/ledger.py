@@ -151,7 +151,7 @@ class Books:
         fields = [field for field in member.drift if field not in LEFT_SO]
         if not fields or member.fingerprint != entry.fingerprint:
             return ""
-        return f"the service was updated, and its cluster still keeps {', '.join(fields)} otherwise than the spec says"
+        return f"the service was updated, but still differs from the spec in {', '.join(fields)}"
 
     def _failed(
         self,

@@ -596,19 +596,19 @@ class GroupActuator:
         await plugin.start(member.id)
 
     async def stop(self, desired: Desired, member: Member) -> None:
-        raise BugError("machines are not stopped to be kept")
+        raise BugError("machines do not support the stop action")
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         group = self._group
         if not can(group.instance, HoldsImages):
-            raise BugError(f"nothing of {member.id} can be mended in place")
+            raise BugError(f"{member.id} cannot be updated in place")
         outdated = await group.instance.outdated_images(member.id, group.spec.images)
         if outdated:
             await advance(Phase.BEGUN)
             await group.instance.load_images(member.id, outdated)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
-        raise BugError("machines carry tags or are not ours: there is nothing to adopt")
+        raise BugError("machines do not support the adopt action")
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """Take the machine out of its cluster, then destroy it. Every step may be repeated (semantics.md N5)."""

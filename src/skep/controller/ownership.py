@@ -82,7 +82,7 @@ class Keepers:
         asked = (question, engine.endpoint)
         if asked not in self._known:
             self._known[asked] = await self._ask(question, engine)
-            log.info("asked who keeps an earlier life", uid=question.uid, is_kept=self._known[asked])
+            log.info("checked whether another skep manages this workload", uid=question.uid, is_kept=self._known[asked])
         return self._known[asked]
 
     async def _ask(self, question: Question, engine: Engine) -> bool:
@@ -102,7 +102,9 @@ class Keepers:
         """Answer a question about what is ours."""
         uid = network.removeprefix(PREFIX)
         if uid != network and uid in await self._lives():
-            log.warning("another skep of this name asks for what this one keeps", uid=uid, engine=engine.endpoint)
+            log.warning(
+                "another skep with the same controller name tried to adopt a workload", uid=uid, engine=engine.endpoint
+            )
             await engine.remove_network(network)
 
 
@@ -156,7 +158,7 @@ def taken_over(service: Service, rendered: Mapping[int, JsonObject], uid: str, f
     it is as it would be written now, for the key of its own fingerprint may be lost. NotReadyError while the Swarm
     updates it: what it would undo that to would be forgotten."""
     if service.update_state in ("updating", "rollback_started"):
-        raise NotReadyError(f"service {service.name} is being updated, and taken over after that")
+        raise NotReadyError(f"service {service.name} will be adopted when its update has finished")
     written = format_kept(service.labels, service.labels.get(FINGERPRINT_LABEL, ""))
     live = returned(service.spec, nodes_left(service.spec))
     is_current = not (drift(rendered[written], live) or dropped(rendered[written], live))

@@ -39,7 +39,7 @@ class Asked:
     def told(self) -> str:
         if self.info is None:
             return f"{self.name} does not answer"
-        return f"{self.name} is locked" if self.info.swarm_state == "locked" else f"{self.name} is no manager"
+        return f"{self.name} is locked" if self.info.swarm_state == "locked" else f"{self.name} is not a manager"
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class Recovery:
 
     async def go_on_from(self, cluster: str, survivor: Survivor) -> None:
         """Its Swarm has this one manager from then on."""
-        log.warning("a Swarm goes on from one manager", cluster=cluster, manager=survivor.name)
+        log.warning("recovering the Swarm from one manager", cluster=cluster, manager=survivor.name)
         try:
             await self._engines.engine(survivor.endpoint).recover_swarm()
         finally:
@@ -91,29 +91,29 @@ def choose(cluster: str, asked: Sequence[Asked], wanted: str) -> Survivor:
     """No API tells whose log is the newest: where several are left, the user names one."""
     if leading := [one.name for one in asked if one.leads]:
         raise RefusedError(
-            f"there is nothing to recover: cluster {cluster} has a leader, {leading[0]}. One that has just lost the "
-            "other managers notices it within 20 s"
+            f"there is nothing to recover: cluster {cluster} has a leader, {leading[0]}. If the other managers have "
+            "just failed, try again in 20 s"
         )
     left = [one for one in asked if one.is_left]
     if not left:
         told = "; ".join(one.told() for one in asked) or "it has none"
         raise RefusedError(
-            f"no manager of cluster {cluster} is left to go on from: {told}. Start the machine of one with its disk, "
-            "and unlock one that is locked with `docker swarm unlock`"
+            f"cluster {cluster} has no surviving manager to recover from: {told}. Start a manager's machine with its "
+            "disk. If it is locked, run `docker swarm unlock`"
         )
     managers = max(one.info.managers for one in left if one.info is not None)
     if len(left) >= majority(managers):
         raise RefusedError(
-            f"{len(left)} of {managers} managers of cluster {cluster} answer: a majority, which elects a leader by "
-            "itself within 20 s. If it does not, look at the network between them"
+            f"{len(left)} of {managers} managers of cluster {cluster} respond. This majority should elect a leader "
+            "within 20 s. If it does not, check the network between them"
         )
     names = ", ".join(one.name for one in left)
     if not wanted and len(left) > 1:
         raise RefusedError(
-            f"several managers of cluster {cluster} are left: {names}. Name with --from the one that was in contact "
+            f"several managers of cluster {cluster} are left: {names}. Use --from to choose the one that lost contact "
             "with the others last"
         )
     for one in left:
         if wanted in ("", one.name):
             return Survivor(one.name, one.endpoint, managers)
-    raise RefusedError(f"{wanted} is no manager of cluster {cluster} that is left; those are: {names}")
+    raise RefusedError(f"{wanted} is not a surviving manager of cluster {cluster}. Choose one of: {names}")

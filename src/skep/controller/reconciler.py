@@ -85,9 +85,9 @@ class Actions:
         except SkepError as caught:
             error = caught
             if isinstance(caught, BugError):
-                log.error("an action broke a promise", key=str(key), request=request, error=str(caught))
+                log.error("action failed an internal check", key=str(key), request=request, error=str(caught))
         except Exception as caught:
-            log.exception("an action failed in a way that nobody planned for", key=str(key), request=request)
+            log.exception("action failed with an unexpected error", key=str(key), request=request)
             error = BugError(f"internal error ({type(caught).__name__}); the log has the details")
         for books in (self._running, self._made):
             books.get(key, set()).discard(request)
@@ -130,7 +130,7 @@ class FailedRolls:
             else:
                 await self._stand_still(document, record, desired, failed)
         except ConflictError:
-            log.info("roll failed, and its spec was changed meanwhile", key=str(document.key), why=failed)
+            log.info("rollout failed, but its spec has changed since", key=str(document.key), why=failed)
         return True
 
     async def _go_back(self, document: SpecDocument, spec: bytes, why: str) -> None:
@@ -151,7 +151,7 @@ class FailedRolls:
 
     def _say(self, document: SpecDocument, reason: str, why: str) -> None:
         self._journal.say(document.key, reason, f"generation {document.generation} by {WHO}: {why}")
-        log.info("roll failed", key=str(document.key), answer=reason, generation=document.generation, why=why)
+        log.info("rollout failed", key=str(document.key), answer=reason, generation=document.generation, why=why)
 
 
 # --- One turn of a key: observe, settle the ledger, plan, check, write the record, start the actions.
@@ -389,7 +389,7 @@ class Reconciler:
         if not await self._catalog.forget(document.key, document.generation):
             return Turn(recheck_after_s=0.0)
         self._drop(document.key)
-        self._journal.say(document.key, "Removed", "nothing of it is left")
+        self._journal.say(document.key, "Removed", "deletion complete")
         await self._journal.flush()
         return Turn(over=True)
 
@@ -404,7 +404,7 @@ class Reconciler:
         plan = make_plan(desired, observed, ledger, self._clock.monotonic_s())
         faults = check_plan(plan, desired, observed, ledger)
         if faults:
-            raise BugError(f"the plan for {desired.key} would break a promise and was not carried out: {faults[0]}")
+            raise BugError(f"the plan for {desired.key} failed a safety check and was not carried out: {faults[0]}")
         return plan
 
     async def _as_restored(self, desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
@@ -496,8 +496,8 @@ def differs_from_backup(desired: Desired) -> bool:
 
 def _newer_than_the_backup(key: Key) -> str:
     return (
-        "what runs differs from the restored backup, and may be newer: apply its file again, or change it to what the "
-        f"backup says with skep {key.kind} retry {key.name}"
+        f"the running {key.kind} differs from the restored backup and may be newer. Apply its current file again, or "
+        f"revert it to the backup with `skep {key.kind} retry {key.name}`"
     )
 
 

@@ -166,7 +166,7 @@ class _ContainerRows:
         """How it ended; of one that runs, how often those before it did."""
         if member.life is Life.DEAD or ended is None:
             return member.detail
-        history = f"ended before: {ended.count}, the last one {ended.message}"
+        history = f"earlier exits: {ended.count}, the last one {ended.message}"
         return "; ".join(text for text in (member.detail, history) if text)
 
     def _error(self, member: Member, ended: Failure | None) -> str:
@@ -182,8 +182,8 @@ class _ContainerRows:
 def _lost(sight: ClusterSight, silent_s: Mapping[str, float]) -> tuple[str, ...]:
     """W35: engines that are lost. What lived there shows again when they are back."""
     return tuple(
-        f"{e.source} is lost, for it has not answered for {lasting(silent_s.get(e.source, 0.0))}: what ran there is "
-        f"replaced, and what is too many is removed when it is back ({e.error})"
+        f"{e.source} is lost: unreachable for {lasting(silent_s.get(e.source, 0.0))}. Its containers are replaced "
+        f"elsewhere, and the surplus is removed when it returns ({e.error})"
         for e in sight.engines
         if e.lost
     )
@@ -194,7 +194,9 @@ def _others(actuator: ContainerActuator) -> tuple[str, ...]:
     if not actuator.foreign:
         return ()
     places = ", ".join(sorted({f.source for f in actuator.foreign}))
-    return (f"containers of another {actuator.workload.spec.name} on {places} are left alone: {len(actuator.foreign)}",)
+    return (
+        f"unmanaged containers of another workload {actuator.workload.spec.name} on {places}: {len(actuator.foreign)}",
+    )
 
 
 # --- What people are shown of a service's tasks: how each replica is, what befell it, and what the Swarm does next.
@@ -305,9 +307,9 @@ class _TaskRows:
             return "started by the Swarm", due_s if since_s and due_s > self.now.wall_s else 0.0
         restart = self.workload.spec.restart
         if self._was_stopped(task) and not restart.once and self.workload.spec.mode != "global":
-            return "made again, with all others", 0.0
+            return "replaced together with all other replicas", 0.0
         if task.state in FAILED or self._was_stopped(task) or (task.state == "complete" and not restart.once):
-            return (LEFT_ALONE if restart.once or restart.attempts_max else "made again by the Swarm"), 0.0
+            return (LEFT_ALONE if restart.once or restart.attempts_max else "replaced by the Swarm"), 0.0
         if task.state == "pending" and task.error:
             return "placed when a node fits", 0.0
         return _NEXT.get(task.state, ""), 0.0

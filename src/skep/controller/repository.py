@@ -200,8 +200,8 @@ class Catalog:
             return before
         if is_unknown(before):
             raise RefusedError(
-                f"{key} can't be removed, since nobody knows which plugins made its machines: {before.fault}; or "
-                f"forget the group and leave its machines (skep group free {key.name})"
+                f"cannot delete {key}, because the plugins of its machines are unknown: {before.fault}. To leave the "
+                f"machines running instead, use `skep group free {key.name}`"
             )
         generation = before.generation + 1
         revision = Revision(generation, author.who, author.when_s, before.spec, removed=True, why=author.why)
@@ -227,7 +227,7 @@ class Catalog:
     async def _replace(self, before: SpecDocument, after: SpecDocument, term: int | None) -> None:
         stored = await self._store.get(spec_path(before.key))
         if stored is None or self._document(stored) != before:
-            raise ConflictError(f"{before.key} was changed meanwhile")
+            raise ConflictError(f"{before.key} was changed by another request")
         await self._store.put(stored.key, encode(after), version=stored.version, term=term)
 
     async def forget(self, key: Key, generation: int) -> bool:
@@ -270,16 +270,14 @@ def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> 
     if document is None or (document.removed and not wanted):
         if wanted:
             raise OtherGenerationError(
-                f"{key} is not there, and generation {wanted} was asked for: nothing was changed"
+                f"{key} does not exist; generation {wanted} was expected, so nothing was changed"
             )
         return
     if document.generation != wanted:
         last = document.history[0] if document.history else None
         by = f" by {last.who}" + (f": {last.why}" if last.why else "") if last else ""
-        asked = f"generation {wanted} was asked for" if wanted else "generation 0 requires that it does not exist"
-        raise OtherGenerationError(
-            f"{key} is at generation {document.generation}{by}; {asked}, and nothing was changed"
-        )
+        asked = f"generation {wanted} was expected" if wanted else "generation 0 requires that it does not exist"
+        raise OtherGenerationError(f"{key} is at generation {document.generation}{by}; {asked}, so nothing was changed")
 
 
 def is_wanted(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
@@ -382,7 +380,7 @@ class Records:
         try:
             await self.read(key)
         except RefusedError as error:
-            log.warning("a record is begun anew", key=str(key), error=str(error))
+            log.warning("unreadable record was reset", key=str(key), error=str(error))
             self._keep(await self._salvaged(key), stored.version)
             await self._put(self._cache[key][0])
 
@@ -468,7 +466,7 @@ class Records:
                 del self._together[key]
                 await self._put(replace(record, ledger=ledger.advance(record.ledger, together.phases)))
         except asyncio.CancelledError:
-            together.error = UnavailableError(f"the record of {key} was not written: its controller ends")
+            together.error = UnavailableError(f"the record of {key} was not written: skep is stopping")
             raise
         except BaseException as error:
             together.error = error

@@ -38,7 +38,7 @@ def revision_to(document: SpecDocument, generation: int | None, complete: Collec
         kept = ", ".join(str(r.generation) for r in document.history)
         raise NotFoundError(f"{document.key} has no revision {generation}; it has {kept}")
     if found.removed:
-        raise RefusedError(f"revision {generation} of {document.key} is a removal: there is nothing to go back to")
+        raise RefusedError(f"cannot roll back to revision {generation} of {document.key}: it is a deletion")
     if not is_readable(found.spec):
         raise RefusedError(f"revision {generation} of {document.key} can't be read; choose another from `history`")
     return found
@@ -72,8 +72,7 @@ def _last_other(document: SpecDocument, complete: Collection[int]) -> Revision:
         if spec != document.spec and (was_complete or older.generation < min(complete, default=math.inf)):
             return older
     raise RefusedError(
-        f"{document.key} has no older revision that differs in more than the count, was complete and was not undone; "
-        "`--to` names any"
+        f"{document.key} has no earlier successful release to roll back to. Choose a revision with `--to`"
     )
 
 

@@ -67,7 +67,7 @@ def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
 def _in_trouble(view: KeyView, trouble: str, now: Now) -> KeyView:
     """What the last look but one showed may be so no more: nothing counts as done until there was another one (W50)."""
     since_s = now.wall_s - max(0.0, view.observed_age_s)
-    failed = Condition(ConditionType.UNREACHABLE, True, "LookFailed", f"the last look failed: {trouble}", since_s)
+    failed = Condition(ConditionType.UNREACHABLE, True, "LookFailed", f"the last reconcile failed: {trouble}", since_s)
     others = tuple(c for c in view.conditions if c.type is not ConditionType.UNREACHABLE)
     return replace(view, converged=False, conditions=(*others, failed), waiting=(*view.waiting, failed.message))
 

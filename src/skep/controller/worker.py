@@ -166,11 +166,11 @@ class Controller:
         except StaleTermError:
             raise
         except BugError as error:
-            log.error("a turn broke a promise", key=str(key), error=str(error))
+            log.error("reconcile failed an internal check", key=str(key), error=str(error))
         except SkepError as error:
-            log.warning("a turn failed", key=str(key), error=str(error))
+            log.warning("reconcile failed", key=str(key), error=str(error))
         except Exception:
-            log.exception("a turn failed in a way that nobody planned for", key=str(key))
+            log.exception("reconcile failed with an unexpected error", key=str(key))
         delay_s = min(ERROR_BASE_S * 2.0**errors, ERROR_CAP_S)
         return Turn(max(delay_s, self._repeats.delay_s())), min(errors + 1, 30)
 

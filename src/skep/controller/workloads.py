@@ -129,8 +129,8 @@ def _is_elsewhere(document: SpecDocument, record: Record) -> bool:
 
 def _elsewhere(record: Record, wanted: str) -> str:
     return (
-        f"it is on cluster {record.made_in}, and a workload does not move: name that cluster, or delete the workload "
-        f"and apply it again to have it on {wanted}"
+        f"cannot move the workload from cluster {record.made_in} to {wanted}. Set Cluster back to {record.made_in}, or "
+        "delete the workload and apply it again"
     )
 
 
@@ -139,8 +139,8 @@ def _changed(kind: ClusterKind, sight: ClusterSight) -> str:
     if kind is sight.kind or sight.kind is ClusterKind.UNKNOWN:
         return ""
     return (
-        f"cluster {sight.name} was of kind {kind} when this workload was made and is {sight.kind} now: "
-        "delete the workload and apply it again"
+        f"cluster {sight.name} changed from kind {kind} to {sight.kind} after this workload was created: delete the "
+        "workload and apply it again"
     )
 
 
@@ -148,8 +148,8 @@ def _left_the_settings(document: SpecDocument, record: Record, cluster: str) -> 
     """Why nothing can be done on a cluster that may be there as before, and what to do about it."""
     what = "its containers are" if record.made_on in CONTAINERS else "its service is"
     return (
-        f"{what} on cluster {cluster}, and the settings have none of this name any more: name it there again, or "
-        f"forget the workload and leave what is there (skep workload free {document.key.name})"
+        f"{what} on cluster {cluster}, which is no longer in the settings. Add the cluster again, or stop managing the "
+        f"workload with `skep workload free {document.key.name}`"
     )
 
 
@@ -161,10 +161,10 @@ def _can_be_removed(seen: Observed) -> bool:
 def _first_of_all(document: SpecDocument, record: Record, seen: Observed) -> str:
     """Why another life can't begin, where nobody answers who may have something of an earlier one."""
     silent = ", ".join(sorted((seen.silent | seen.unlisted | seen.lost) - {EVERYTHING}))
-    why = seen.why or f"{silent or 'its managers'} can't be asked"
+    why = seen.why or f"cannot reach {silent or 'its managers'}"
     return (
-        f"what was deleted of it on cluster {record.made_in} has to go first, and may still be there: {why}; wait for "
-        f"that, or forget it (skep workload free {document.key.name}) and apply the workload again"
+        f"waiting until the old containers on cluster {record.made_in} are removed: {why}. To leave them there, run "
+        f"`skep workload free {document.key.name}` and apply the workload again"
     )
 
 
@@ -226,4 +226,4 @@ class NowhereActuator:
         raise self._nothing()
 
     def _nothing(self) -> NotReadyError:
-        return NotReadyError("the workload's cluster can't be acted on now")
+        return NotReadyError("the workload's cluster is unavailable")
