@@ -10,41 +10,46 @@ FUNCTION_LINES_MAX = 60
 _BASE = frozenset({"model", "ports", "specs", "files"})
 _ADAPTERS = frozenset({"store", "docker", "plugins", "api", "settings", "http_client", "clock", "logs"})
 _CORE = _BASE | _ADAPTERS | {"planner", "controller"}
+_LIGHT = frozenset({"discovery", "durations", "blocking_http"})
 MAY_IMPORT = {
     "": frozenset(),
     "model": frozenset(),
+    "discovery": frozenset(),
+    "durations": frozenset(),
+    "blocking_http": frozenset(),
     "clock": frozenset(),
     "logs": frozenset(),
     "gc_pauses": frozenset(),
     "files": frozenset({"model"}),
     "http_client": frozenset({"model", "specs"}),
     "ports": frozenset({"model"}),
-    "specs": frozenset({"model"}),
+    "specs": frozenset({"model", "durations"}),
     "planner": frozenset({"model"}),
-    "settings": frozenset({"model", "specs"}),
+    "settings": frozenset({"model", "specs", "discovery"}),
     "certificates": _BASE,
     "store": _BASE,
     "plugins": _BASE,
     "api": _BASE,
     "docker": _BASE | {"http_client"},
     "controller": _BASE | {"planner", "store.documents"},
-    "infrakit": _CORE,
+    "infrakit": _CORE | {"discovery"},
     "daemon": _CORE | {"infrakit", "certificates", "gc_pauses"},
     "state_manager": _CORE | {"daemon"},
-    "cli": frozenset(),
-    "infrakit.cli": frozenset({"cli.http"}),
+    "cli": _LIGHT,
+    "infrakit.cli": _LIGHT,
 }
 """The layers and single modules that each layer may import, besides itself and the version in skep/__init__.py."""
 
 IMPURE = frozenset({"asyncio", "time", "random", "logging", "os", "pathlib", "socket", "subprocess", "threading"})
-PURE = frozenset({"model", "planner", "infrakit.codec", "infrakit.calls", "specs.go_json"})
+PURE = frozenset({"model", "durations", "planner", "infrakit.codec", "infrakit.calls", "specs.go_json"})
 """Layers and modules without I/O. Time and randomness are their inputs."""
 
-CLIENTS = frozenset({"cli", "infrakit.cli"})
+CLIENTS = _LIGHT | {"cli", "infrakit.cli"}
 """Layers that must start fast. At import time they use only the standard library and Click."""
 MAY_IMPORT_LATE = {
     "skep.cli.server": frozenset({"daemon", "settings", "specs"}),
     "skep.cli.certs": frozenset({"certificates"}),
+    "skep.cli.plugins": frozenset({"infrakit.cli"}),
     "skep.cli.backup": frozenset({"store"}),
 }
 """Commands that work without a server may import these layers inside their functions."""

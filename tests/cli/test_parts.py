@@ -27,7 +27,12 @@ from skep.settings import load
         ("5 m", None),
         ("-5s", None),
         ("5x", None),
-        ("1.5h", None),
+        ("1.5h", 5400),
+        ("1m500ms", 60.5),
+        ("1.h", None),
+        ("1.2.3s", None),
+        ("1m30", None),
+        pytest.param("9" * 400 + "s", None, id="infinite"),
     ],
 )
 def test_durations(text: str, wanted: float | None) -> None:

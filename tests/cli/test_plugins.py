@@ -219,6 +219,7 @@ def test_plugins_of_other_hosts_are_listed_and_what_is_no_plugin_is_passed_over(
     (folder / "far.listen").write_text(f"tcp://127.0.0.1:{port}\n")
     (folder / "note").write_text("nothing")
     (folder / "more").mkdir()
+    os.mkfifo(folder / "pipe.listen")
     [found] = _listed(folder)
     assert (found["name"], found["state"], found["listen"]) == ("far", "stale", f"tcp://127.0.0.1:{port}")
     assert skep(folder, "stop", "far").code == 1

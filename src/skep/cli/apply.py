@@ -7,8 +7,8 @@ from __future__ import annotations
 import os
 import sys
 
+from skep.blocking_http import quoted, write_json
 from skep.cli import tables
-from skep.cli.http import quoted, write_json
 from skep.cli.output import INDENT, Failure, Refusal, emit, plain, show
 
 TYPE_CHECKING = False

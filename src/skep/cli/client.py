@@ -7,8 +7,9 @@ from __future__ import annotations
 import os
 from _socket import AF_UNIX, SOCK_STREAM, socket
 
-from skep.cli.http import AnswerError, read_answer, read_json, write_request
+from skep.blocking_http import AnswerError, exchange, read_json, write_request
 from skep.cli.output import BrokenOff, Failure, NoServer, Refusal
+from skep.discovery import NoHomeError, default_state_dir
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -44,8 +45,7 @@ class Client:
         connection.settimeout(timeout_s)
         try:
             self._connect(connection)
-            _send(connection, write_request(method, path, body))
-            status, text = read_answer(connection.recv)
+            status, text = exchange(connection, write_request(method, path, body))
         except TimeoutError as error:
             raise Failure(f"the server at {self.path} did not respond within {timeout_s:g} s") from error
         except OSError as error:
@@ -81,14 +81,6 @@ class Client:
         return answer
 
 
-def _send(connection: socket, request: bytes) -> None:
-    """A server that refuses what it has not read yet hangs up on it: why, stands in its answer."""
-    try:
-        connection.sendall(request)
-    except (BrokenPipeError, ConnectionResetError):
-        return
-
-
 # --- Where the server of this user listens.
 
 SOCKET_NAME = "skep.sock"
@@ -99,10 +91,10 @@ def state_dir(environ: Mapping[str, str], uid: int) -> str:
     """`$SKEP_STATE_DIR`, else /var/lib/skep for root, else `$XDG_STATE_HOME/skep`."""
     if environ.get("SKEP_STATE_DIR"):
         return os.path.expanduser(environ["SKEP_STATE_DIR"])
-    if uid == 0:
-        return "/var/lib/skep"
-    home = os.path.expanduser(environ.get("HOME") or "~")
-    return os.path.join(environ.get("XDG_STATE_HOME") or os.path.join(home, ".local", "state"), "skep")
+    try:
+        return default_state_dir(environ, uid)
+    except NoHomeError as error:
+        raise Failure(str(error)) from error
 
 
 def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:
@@ -113,7 +105,8 @@ def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, st
     named = socket or environ.get("SKEP_SOCKET")
     if named:
         return os.path.expanduser(named)
-    state = os.path.expanduser(folder) if folder else state_dir(environ, os.getuid())
+    home = environ.get("HOME") or os.path.expanduser("~")  # never fails: `skep version` must work without a home
+    state = os.path.expanduser(folder) if folder else state_dir({**environ, "HOME": home}, os.getuid())
     config = os.path.expanduser(environ.get("SKEP_CONFIG") or os.path.join(state, CONFIG_NAME))
     return _configured(config) or os.path.join(state, SOCKET_NAME)
 

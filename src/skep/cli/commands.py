@@ -10,25 +10,12 @@ if TYPE_CHECKING:
 
 # --- `90`, `90s`, `5m`, `1h30m` as seconds.
 
-UNITS_S = {"s": 1, "m": 60, "h": 3600, "d": 86400}
-
-DIGITS = "0123456789"
-
 
 def seconds(text: str) -> float | None:
-    """None for what is no duration; a plain number counts seconds."""
-    whole, point, part = text.partition(".")
-    if _is_number(whole) and (not point or _is_number(part)):
-        return float(text)
-    found_s, number = 0, ""
-    for one in text:
-        if one in UNITS_S and number:
-            found_s, number = found_s + int(number) * UNITS_S[one], ""
-        elif one in DIGITS:
-            number += one
-        else:
-            return None
-    return None if number or not text else float(found_s)
+    """Parse a duration, or return None. Unlike specs, flags also accept days and a plain number of seconds."""
+    from skep.durations import GO_UNITS_S, is_decimal, parse_duration  # noqa: PLC0415 - few commands need it
+
+    return float(text) if is_decimal(text) else parse_duration(text, GO_UNITS_S | {"d": 86400.0})
 
 
 def _is_number(text: str) -> bool:

@@ -2,36 +2,26 @@
 
 from __future__ import annotations
 
-# pathlib would take longer to load than all the rest.
-# ruff: noqa: PTH100, PTH111, PTH118, PTH123, PTH208
+# pathlib is slow to import.
+# ruff: noqa: PTH100, PTH103, PTH108, PTH113, PTH118, PTH120, PTH123
 import os
 import sys
-
-# pathlib would take longer to load than all the rest.
-# ruff: noqa: PTH103, PTH108, PTH113, PTH118, PTH120, PTH123
 import time
-from _socket import AF_UNIX, SO_PEERCRED, SOCK_STREAM, SOL_SOCKET, getaddrinfo, socket
-from stat import S_ISSOCK
 
-from skep.cli.http import AnswerError, read_answer, read_json, write_request
+from skep import discovery
 from skep.cli.output import Failure, Table, emit, say, show
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
-    from typing import Any
 
 
 # --- Plugins that are programs of their own: where they listen, and who answers there (infrakit-compat.md 2.1, 2.3).
 
-LISTEN = ".listen"
-"""A file of this kind holds where a plugin of another host listens: `tcp://HOST:PORT`."""
 
 ASK_S = 2.0
 """A plugin tells from memory what it is."""
 
-HANDSHAKES = ("Plugin.Implements", "Handshake.Implements", "Handshake.Hello")
-"""One for each generation of InfraKit, the oldest first."""
 
 ANSWERING, SILENT, STALE = "answering", "silent", "stale"
 """It tells what it is; it may be there and does not; nobody listens."""
@@ -45,113 +35,48 @@ class Plugin:
         self.state, self.pid, self.detail = SILENT, 0, ""
         self.kinds: tuple[str, ...] = ()
 
-    @property
-    def is_local(self) -> bool:
-        """Whether it listens on a socket of this host."""
-        return self.address[:1] == "/"
-
     def ask(self) -> Plugin:
-        """Find out how it is, within ASK_S for each question."""
+        """Update the state with a handshake."""
+        from skep.infrakit.cli import client, log  # noqa: PLC0415 - help does not need them
+
+        rpc = client.BlockingClient(self.name, self.address, log.Log(), ASK_S)
         try:
-            self._ask()
-        except (ConnectionRefusedError, FileNotFoundError):
-            self.state, self.detail = STALE, "no process is listening"
-        except TimeoutError:
-            self.detail = f"no answer within {ASK_S:g} s"
-        except (OSError, AnswerError, ValueError) as error:
-            self.detail = getattr(error, "strerror", None) or str(error) or type(error).__name__
+            self.kinds = tuple(" ".join(interface) for interface in rpc.handshake(ASK_S)[1])
+            self.state = ANSWERING
+        except client.RpcFailure:
+            self.detail = "the process is not a plugin"
+        except log.Failure as error:
+            cause = error.__cause__ or error
+            if isinstance(cause, ConnectionRefusedError | FileNotFoundError):
+                self.state, self.detail = STALE, "no process is listening"
+            elif isinstance(cause, TimeoutError):
+                self.detail = f"no answer within {ASK_S:g} s"
+            else:
+                self.detail = getattr(cause, "strerror", None) or str(cause)
+        self.pid = rpc.pid
         return self
-
-    def _ask(self) -> None:
-        for method in HANDSHAKES:
-            connection = self._connected()
-            try:
-                self.pid = _peer(connection)
-                body = {"jsonrpc": "2.0", "method": method, "params": {}, "id": 1}
-                connection.sendall(write_request("POST", "/", body))
-                kinds = _kinds(read_json(read_answer(connection.recv)[1]))
-            finally:
-                connection.close()
-            if kinds is not None:
-                self.state, self.kinds = ANSWERING, kinds
-                return
-        self.detail = "the process is not a plugin"
-
-    def _connected(self) -> socket:
-        family, where = self._where()
-        connection = socket(family, SOCK_STREAM)
-        try:
-            connection.settimeout(ASK_S)
-            connection.connect(where)
-        except BaseException:
-            connection.close()
-            raise
-        return connection
-
-    def _where(self) -> tuple[int, Any]:
-        """Family and address, of a name the first that it stands for."""
-        if self.is_local:
-            return AF_UNIX, self.address
-        host, _, port = self.address.rpartition("/")[2].rpartition(":")
-        found = getaddrinfo(host.strip("[]"), port, 0, SOCK_STREAM)[0]
-        return found[0], found[4]
-
-
-def _peer(connection: socket) -> int:
-    """The process at the other end, as the kernel tells it; 0 where it is on another host."""
-    if connection.family != AF_UNIX:
-        return 0
-    return int.from_bytes(connection.getsockopt(SOL_SOCKET, SO_PEERCRED, 12)[:4], sys.byteorder)
-
-
-def _kinds(answer: Any) -> tuple[str, ...] | None:
-    """What a plugin says it is; None for an error, and for what makes no sense."""
-    result = answer.get("result") if isinstance(answer, dict) else None
-    if not isinstance(result, dict):
-        return None
-    if isinstance(result.get("Objects"), dict):
-        return tuple(sorted(name.replace("/", " ") for name in result["Objects"]))
-    found = result.get("APIs")
-    if not isinstance(found, list):
-        return None
-    return tuple(f"{one.get('Name')} {one.get('Version')}" for one in found if isinstance(one, dict))
 
 
 def plugins_folder(environ: Mapping[str, str] = os.environ) -> str:
     """`$INFRAKIT_PLUGINS_DIR`, else `~/.infrakit/plugins`."""
-    return os.path.abspath(environ.get("INFRAKIT_PLUGINS_DIR") or os.path.expanduser("~/.infrakit/plugins"))
-
-
-def every(folder: str) -> list[Plugin]:
-    """All plugins there, by name; what is neither a socket nor leads elsewhere is passed over."""
     try:
-        files = sorted(os.listdir(folder))
+        return os.path.abspath(discovery.plugins_folder(environ))
+    except discovery.NoHomeError as error:
+        raise Failure(str(error)) from error
+
+
+def _endpoints(folder: str) -> list[discovery.Endpoint]:
+    try:
+        return discovery.list_plugins(folder)
     except (FileNotFoundError, NotADirectoryError):
         return []
     except OSError as error:
         raise Failure(f"can't read {folder}: {error.strerror}") from error
-    found = {file.removesuffix(LISTEN): _address(os.path.join(folder, file)) for file in reversed(files)}
-    return [Plugin(name, found[name]) for name in sorted(found) if found[name]]
 
 
-def socket_at(folder: str, name: str) -> Plugin | None:
-    """The plugin with this socket; None where there is none."""
-    path = os.path.join(folder, name)
-    return Plugin(name, path) if not path.endswith(LISTEN) and _address(path) else None
-
-
-def _address(path: str) -> str:
-    """Empty where no plugin listens by this file."""
-    try:
-        if S_ISSOCK(os.lstat(path).st_mode):
-            return path
-        if not path.endswith(LISTEN):
-            return ""
-        with open(path, encoding="ascii") as file:
-            text = file.read(4096).strip()
-    except (OSError, ValueError):
-        return ""
-    return text if "://" in text else ""
+def _local_plugin(folder: str, name: str) -> Plugin | None:
+    found = discovery.find_plugin(folder, name)
+    return Plugin(name, found.address) if found and found.is_local else None
 
 
 # --- `plugin`: the plugins that are programs of their own.
@@ -182,7 +107,7 @@ def listed(form: str) -> None:
       skep plugin ls -o json
     """
     folder = plugins_folder()
-    found = [one.ask() for one in every(folder)]
+    found = [Plugin(one.name, one.address).ask() for one in _endpoints(folder)]
     data = [
         {
             "name": one.name,
@@ -279,7 +204,7 @@ class _Start:
                 self._fault = f"can't start {name}: {error}"
 
     def _answering(self) -> Plugin | None:
-        found = socket_at(self._folder, self._name)
+        found = _local_plugin(self._folder, self._name)
         return found if found is not None and found.ask().state == ANSWERING else None
 
     def _begin(self, program: str) -> None:
@@ -345,9 +270,9 @@ def _program(name: str) -> str:
 
 
 def _stop(folder: str, name: str) -> str:
-    found = socket_at(folder, name)
+    found = _local_plugin(folder, name)
     if found is None:
-        there = ", ".join(one.name for one in every(folder) if one.is_local) or "none"
+        there = ", ".join(one.name for one in _endpoints(folder) if one.is_local) or "none"
         raise Failure(f"there is no plugin {name} in {folder}; there are: {there}")
     mark = _mark(found)
     found.ask()

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from skep.blocking_http import quoted
 from skep.cli import tables
 from skep.cli.apply import asked, reasoned, report_changes
-from skep.cli.http import quoted
 from skep.cli.output import Failure, emit, show, show_whole
 
 TYPE_CHECKING = False

@@ -13,6 +13,7 @@ import click
 from skep.cli.apply import read_files
 from skep.cli.client import Client, socket_path
 from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
+from skep.discovery import SYSTEM_STATE_DIR
 
 # --- `serve`: the one command that is the server. Its flags are the table in skep.settings, read when they are needed.
 
@@ -159,7 +160,6 @@ def _origins(settings: Any, flags: Mapping[str, Flag]) -> list[tuple[str, str, s
 
 
 def _in_file(config: str) -> frozenset[str]:
-    from pathlib import Path  # noqa: PLC0415
     from tomllib import loads  # noqa: PLC0415
 
     file = Path(config)
@@ -236,7 +236,7 @@ def systemd_unit(**flags: Flag) -> None:
     for name, remedy in instead.items():
         if os.environ.get(name):
             sys.stderr.write(f"skep: {name} is set here but is not copied to the unit; add {remedy}\n")
-    target = "multi-user.target" if settings.state_dir == Path("/var/lib/skep") else "default.target"
+    target = "multi-user.target" if settings.state_dir == Path(SYSTEM_STATE_DIR) else "default.target"
     say(*UNIT.format(command=" ".join(map(quoted, words)), target=target).splitlines())
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 
 import skep
+from skep.blocking_http import quoted
 from skep.cli import tables
-from skep.cli.http import quoted
 from skep.cli.output import Failure, NoServer, Table, emit, flush, is_utf8, moment, plain, say, show
 
 TYPE_CHECKING = False

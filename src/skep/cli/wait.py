@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Protocol
 
+from skep.blocking_http import quoted, read_json
 from skep.cli.client import Client
-from skep.cli.http import quoted, read_json
 from skep.cli.output import BrokenOff, Failure, NoServer, Refusal, Table, age, moment, plain
 from skep.cli.resources import key_named, whole_key
 from skep.cli.tables import state_of

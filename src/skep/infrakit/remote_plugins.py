@@ -1,9 +1,8 @@
 """Plugins found by socket, as the core calls its own."""
 
 import asyncio
-import os
-import stat
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
@@ -11,6 +10,7 @@ from urllib.parse import urlsplit
 
 import structlog
 
+from skep.discovery import LISTEN, find_plugin
 from skep.infrakit import calls
 from skep.infrakit.codec import RpcError
 from skep.infrakit.rpc_client import DEADLINES, Address, Deadline, Peer, RpcClient
@@ -210,9 +210,6 @@ class RemoteGroup(_Remote):
 SCHEMES = {"tcp": "http", "http": "http", "https": "https"}
 """What a `.listen` file may say, and what is spoken there."""
 
-LISTEN_BYTES_MAX = 4096
-"""An address; a longer file is something else."""
-
 
 class PluginFolder:
     """Implements ports.Plugins, and `group` beside. Nothing is read before a plugin is called.
@@ -226,7 +223,7 @@ class PluginFolder:
         self._folder, self._hint, self._deadlines = folder, hint, deadlines
         self._clients: dict[str, RpcClient] = {}
         self._peers: dict[str, Peer] = {}
-        self._warned: set[Path] = set()
+        self._warned: set[str] = set()
 
     async def close(self) -> None:
         """Close all connections."""
@@ -258,39 +255,21 @@ class PluginFolder:
         return self._peers[name]
 
     def _address(self, name: str) -> Address:
-        """NotFoundError in InfraKit's words where there is neither a socket nor a file that leads elsewhere."""
-        try:
-            return (self._socket(name) if name else None) or self._listening(name)
-        except (OSError, ValueError) as error:  # nothing there, or no name that a file can have
-            raise NotFoundError(f"Plugin not found: {name}{self._hint}") from error
+        """Raises NotFoundError, with InfraKit's text, if there is no socket and no valid `.listen` file."""
+        found = find_plugin(str(self._folder), name, self._warn)
+        if found and found.is_local:
+            return Address(found.address, found.address, mark=found.mark)
+        if found:
+            with suppress(ValueError):
+                parts = urlsplit(found.address)
+                if parts.hostname and parts.port:
+                    return Address(found.address, url=f"{SCHEMES[parts.scheme]}://{parts.netloc}/", mark=found.mark)
+            self._warn(str(self._folder / f"{name}{LISTEN}"))
+        raise NotFoundError(f"Plugin not found: {name}{self._hint}")
 
-    def _socket(self, name: str) -> Address | None:
-        """None for what is no socket; links to one are passed over, as InfraKit does."""
-        path = self._folder / name
-        try:
-            status = path.lstat()
-        except FileNotFoundError:
-            return None
-        if stat.S_ISSOCK(status.st_mode):
-            return Address(str(path), str(path), mark=(status.st_dev, status.st_ino, status.st_ctime_ns))
-        self._warn(path, "it is no socket")
-        return None
-
-    def _listening(self, name: str) -> Address:
-        path = self._folder / f"{name}.listen"
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
-        with os.fdopen(descriptor, "rb") as file:
-            text = file.read(LISTEN_BYTES_MAX).decode().strip()
-            mark = os.fstat(descriptor).st_mtime_ns
-        parts = urlsplit(text)
-        scheme = SCHEMES.get(parts.scheme)
-        if scheme is None or not parts.hostname or not parts.port:
-            self._warn(path, "it does not say tcp://HOST:PORT")
-            raise ValueError(text)
-        return Address(text, url=f"{scheme}://{parts.netloc}/", mark=(mark,))
-
-    def _warn(self, path: Path, why: str) -> None:
-        """Once for each file, for plugins are looked for before every call."""
+    def _warn(self, path: str) -> None:
+        """Warn once per file, because plugins are looked up before every call."""
         if path not in self._warned:
             self._warned.add(path)
-            log.warning("a file among the plugins is none", file=str(path), reason=why)
+            reason = "expected tcp://HOST:PORT" if path.endswith(LISTEN) else "not a socket"
+            log.warning("ignoring a file in the plugin folder", file=path, reason=reason)

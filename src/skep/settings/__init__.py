@@ -1,6 +1,6 @@
 """Flags, environment, file and defaults to one frozen `Settings`. Standard library only: the CLI imports it."""
 
-from skep.settings.load import default_state_dir, load
+from skep.settings.load import load
 from skep.settings.table import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, documentation
 
 __all__ = [
@@ -9,7 +9,6 @@ __all__ = [
     "ClusterTls",
     "Setting",
     "Settings",
-    "default_state_dir",
     "documentation",
     "load",
 ]

@@ -1,34 +1,37 @@
-"""Home, state and plugin folders."""
+"""The default folders of `skep.discovery`, with the servers' types: Path, and RefusedError if the user has no home."""
 
-import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from skep import discovery
 from skep.model.errors import RefusedError
-
-# --- This user's home folder. A container may run as a user that has none.
 
 
 def home_folder(instead: str) -> Path:
-    """Where it is. RefusedError: HOME is not set, and the user is none of this host; `instead` would do as well."""
-    try:
-        return Path.home()
-    except RuntimeError as error:
-        raise RefusedError(f"user {os.getuid()} has no home folder: set HOME or {instead}") from error
+    """The user's home folder. The error suggests setting `instead`."""
+    return _path(lambda: discovery.home_folder(instead))
 
 
 def home_or_root() -> Path:
-    """For what need not be there: of a user without any it is `/`, which is what container engines set HOME to."""
+    """The home folder, for optional files. Falls back to `/`, as container engines do."""
     try:
         return Path.home()
     except RuntimeError:
         return Path("/")
 
 
-# --- Where plugins put their sockets.
+def default_state_dir(environ: Mapping[str, str], uid: int) -> Path:
+    """The state directory if no setting names one."""
+    return _path(lambda: discovery.default_state_dir(environ, uid))
 
 
 def plugins_folder(environ: Mapping[str, str]) -> Path:
-    """`$INFRAKIT_PLUGINS_DIR`, else `~/.infrakit/plugins` (infrakit-compat.md 1.4). RefusedError: there is neither."""
-    given = environ.get("INFRAKIT_PLUGINS_DIR", "")
-    return Path(given) if given else home_folder("INFRAKIT_PLUGINS_DIR") / ".infrakit" / "plugins"
+    """The folder of the plugin sockets."""
+    return _path(lambda: discovery.plugins_folder(environ))
+
+
+def _path(find: Callable[[], str]) -> Path:
+    try:
+        return Path(find())
+    except discovery.NoHomeError as error:
+        raise RefusedError(str(error)) from error

@@ -11,7 +11,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError
-from skep.settings.folders import home_folder
+from skep.settings.folders import default_state_dir
 from skep.settings.table import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, Value
 from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, without_password
 from skep.specs.short_forms import duplicates, name_fault
@@ -340,17 +340,6 @@ def _words(row: Setting, flags: Flags, env: Mapping[str, str]) -> list[Given]:
         *(Given(word, row.env) for word in env.get(row.env, "").split()),
         *(Given(word, row.flag) for word in ([flagged] if isinstance(flagged, str) else flagged)),
     ]
-
-
-def default_state_dir(env: Mapping[str, str], uid: int) -> Path:
-    """/var/lib/skep for root, else `$XDG_STATE_HOME/skep`. RefusedError: nothing says where that is, for this user has
-    no home folder."""
-    if uid == 0:
-        return Path("/var/lib/skep")
-    if env.get("XDG_STATE_HOME"):
-        return Path(env["XDG_STATE_HOME"]) / "skep"
-    home = Path(env["HOME"]) if env.get("HOME") else home_folder("--state-dir")
-    return home / ".local" / "state" / "skep"
 
 
 def _path(given: Given | None) -> Path | None:

@@ -7,6 +7,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, BeforeValidator, Field
 
+from skep.durations import parse_duration
 from skep.model.errors import Fault
 from skep.specs.json_reader import Node, Shape
 from skep.specs.short_forms import duplicates, image_fault, name_fault
@@ -73,11 +74,6 @@ def _is_meant_as_octal(text: str) -> bool:
 _SIZE = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,9}))? ?([kmgtp]?)i?b?", re.IGNORECASE)
 _UNIT_BYTES = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4, "p": 1024**5}
 
-_PART = r"[0-9]{1,18}(?:\.[0-9]{1,9})?(?:ns|us|µs|ms|s|m|h)"
-_DURATION = re.compile(f"(?:{_PART})+")
-_DURATION_PART = re.compile(r"([0-9.]+)(ns|us|µs|ms|s|m|h)")
-_UNIT_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-
 INT64_MAX = 2**63 - 1
 """The engine's sizes are signed 64-bit numbers of bytes."""
 
@@ -104,9 +100,9 @@ def duration_s(given: object) -> object:
     """Seconds of `10s`, `1m30s`, `500ms`. Numbers are seconds already; raises ValueError for other text."""
     if not isinstance(given, str):
         return given
-    if _DURATION.fullmatch(given) is None:
+    if (seconds := parse_duration(given)) is None:
         raise ValueError("must be a number of seconds or a duration such as 10s or 1m30s")
-    return sum(float(number) * _UNIT_S[unit] for number, unit in _DURATION_PART.findall(given))
+    return seconds
 
 
 ByteSize = Annotated[int, BeforeValidator(size_bytes), Field(ge=0, le=INT64_MAX)]

@@ -85,6 +85,12 @@ def test_inspect_of_an_unknown_group_has_no_quotes(group: PluginDouble) -> None:
     assert refused("group", "inspect", "cattle") == '"Group cattle is not being watched"'
 
 
+def test_an_rpc_error_is_read_with_any_http_status(group: PluginDouble) -> None:
+    group.status = 400
+    group.answers["Group.InspectGroups"] = Raw(b'{"error":{"message":"not now"}}')
+    assert refused("group", "ls") == '"not now"'
+
+
 def test_an_answer_that_is_no_answer(group: PluginDouble) -> None:
     group.status = 413
     group.answers["Plugin.Implements"] = Raw(b"too large\n")

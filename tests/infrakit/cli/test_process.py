@@ -28,7 +28,7 @@ finally:
     sys.stderr.write(" ".join(sorted(set(sys.modules) - before)))
 """
 OWN = ("client", "documents", "json_text", "log", "main", "plugins")
-ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.cli", "skep.cli.http", "skep.infrakit"}
+ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.blocking_http", "skep.discovery", "skep.infrakit"}
 ALWAYS |= {"skep.infrakit.cli", *(f"skep.infrakit.cli.{name}" for name in OWN)}
 """Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
 

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-from _socket import AF_UNIX, SOCK_STREAM, socket
-
-# pathlib would take longer to load than all the rest.
-# ruff: noqa: PTH103, PTH111, PTH118, PTH122, PTH123, PTH208
-from stat import S_ISDIR, S_ISSOCK
+import sys
+from _socket import AF_UNIX, SO_PEERCRED, SOCK_STREAM, SOL_SOCKET, socket
 from time import monotonic
 
-from skep.cli.http import AnswerError, read_answer
+from skep import discovery
+from skep.blocking_http import AnswerError, exchange
 from skep.infrakit.cli.json_text import NULL, Number, members, read, string
 from skep.infrakit.cli.log import Failure
 
@@ -31,6 +29,12 @@ CONNECT_S = 10.0
 HANDSHAKE_S = 15.0
 """It is answered from memory: a plugin that does not answer it is stopped, or hangs."""
 
+HANDSHAKES = ("Plugin.Implements", "Handshake.Implements", "Handshake.Hello")
+"""One method for each generation of InfraKit, oldest first."""
+
+COMPANIONS = (".pid", ".lock")
+"""Files that skep and later InfraKit versions put next to a socket."""
+
 CLIENT_VERSION = "0.1.0"
 VERSIONS = {
     "Group": frozenset({"0.1.0", "0.1.1"}),
@@ -40,45 +44,21 @@ VERSIONS = {
 """What other generations call interfaces that have the methods we call (infrakit-compat.md 2.6)."""
 
 
-class _RpcError(Exception):
-    """The plugin's own error."""
+class RpcFailure(Failure):
+    """The plugin returned a JSON-RPC error."""
 
 
 class Plugin:
-    """One plugin behind a socket, and the interface that is wanted of it: Group, Instance or Flavor."""
+    """One interface of a plugin: Group, Instance or Flavor. `part` selects one of several objects behind a socket."""
 
-    def __init__(self, endpoint: Endpoint, interface: str, log: Log) -> None:
-        self._endpoint, self._interface, self._log = endpoint, interface, log
+    def __init__(self, client: BlockingClient, interface: str, part: str) -> None:
+        self._client, self._interface, self._part = client, interface, part
 
     def shake_hands(self) -> None:
-        """Failure: it is not there, or it is something else."""
-        try:
-            self._check_apis(self._call("Plugin.Implements", "{}"), {CLIENT_VERSION})
-        except _RpcError:
-            self._shake_hands_as_later()
-
-    def _shake_hands_as_later(self) -> None:
-        """As plugins of other generations do."""
-        try:
-            self._check_apis(self._call("Handshake.Implements", "{}"), VERSIONS[self._interface])
-            return
-        except _RpcError:
-            pass
-        try:
-            told = read(self._call("Handshake.Hello", "{}"))
-        except _RpcError as error:
-            raise Failure(str(error)) from error
-        objects = field(told, "Objects")
-        names = [name.partition("/") for name in objects] if isinstance(objects, dict) else []
-        self._check([(name, version) for name, _, version in names], VERSIONS[self._interface])
-
-    def _check_apis(self, result: str, versions: set[str] | frozenset[str]) -> None:
-        apis = field(read(result), "APIs")
-        rows = apis if isinstance(apis, list) else []
-        self._check([(text(field(one, "Name")), text(field(one, "Version"))) for one in rows], versions)
-
-    def _check(self, told: list[tuple[str, str]], versions: set[str] | frozenset[str]) -> None:
-        offered = [version for name, version in told if name == self._interface]
+        """Raise Failure unless the plugin responds and supports the interface."""
+        method, interfaces = self._client.handshake(HANDSHAKE_S)
+        versions = {CLIENT_VERSION} if method == HANDSHAKES[0] else VERSIONS[self._interface]
+        offered = [version for name, version in interfaces if name == self._interface]
         if not offered:
             raise Failure(f"Plugin does not support interface {{{self._interface} {CLIENT_VERSION}}}")
         if versions.isdisjoint(offered):
@@ -91,30 +71,46 @@ class Plugin:
 
         method: without the interface; params: names and JSON.
         """
-        given = [*params, *self._part()]
-        try:
-            result = self._call(
-                f"{self._interface}.{method}",
-                f"{{{','.join(f'{string(name)}:{value}' for name, value in given)}}}",
-            )
-        except _RpcError as error:
-            raise Failure(str(error)) from error
+        if self._part:
+            params = (*params, ("Name" if self._interface == "Group" else "Type", string(self._part)))
+        method = f"{self._interface}.{method}"
+        result = self._client.call(method, f"{{{','.join(f'{string(name)}:{value}' for name, value in params)}}}")
         if not isinstance(read(result), dict):
-            raise Failure(f"{self._endpoint.name} did not return an object for {self._interface}.{method}")
+            raise Failure(f"{self._client.name} did not return an object for {method}")
         return members(result)
 
-    def _part(self) -> list[tuple[str, str]]:
-        """How later generations are told which of several objects behind a socket is meant."""
-        part = self._endpoint.part
-        return [("Name" if self._interface == "Group" else "Type", string(part))] if part else []
 
-    def _call(self, method: str, params: str) -> str:
+class BlockingClient:
+    """Makes one connection per call. A Failure of the connection has the original error as its cause.
+
+    Without `connect_s`, it waits for a local plugin whose backlog is full. `pid` is the process that accepted the last
+    connection, or 0 if unknown.
+    """
+
+    def __init__(self, name: str, address: str, log: Log, connect_s: float | None = None) -> None:
+        self.name, self._address, self._log, self._connect_s = name, address, log, connect_s
+        self.pid = 0
+
+    def handshake(self, timeout_s: float) -> tuple[str, list[tuple[str, str]]]:
+        """The first handshake method that the plugin knows, and the name and version of each of its interfaces."""
+        *older, hello = HANDSHAKES
+        for method in older:
+            try:
+                apis = field(read(self.call(method, "{}", timeout_s)), "APIs")
+            except RpcFailure:
+                continue
+            rows = apis if isinstance(apis, list) else []
+            return method, [(text(field(one, "Name")), text(field(one, "Version"))) for one in rows]
+        objects = field(read(self.call(hello, "{}", timeout_s)), "Objects")
+        return hello, [name.partition("/")[::2] for name in sorted(objects)] if isinstance(objects, dict) else []
+
+    def call(self, method: str, params: str, timeout_s: float | None = None) -> str:
+        """Return the result as JSON text."""
         number = int.from_bytes(os.urandom(8), "big") >> 1
         body = f'{{"jsonrpc":"2.0","method":{string(method)},"params":{params},"id":{number}}}'
         began_s = monotonic()
-        handshake = method.startswith(("Plugin.", "Handshake."))
-        answer = self._exchange(body.encode(), HANDSHAKE_S if handshake else None)
-        self._log.debug(f"{method} at {self._endpoint.address} took {monotonic() - began_s:.3f} s")
+        answer = self._exchange(body.encode(), timeout_s)
+        self._log.debug(f"{method} at {self._address} took {monotonic() - began_s:.3f} s")
         return _result(answer)
 
     def _exchange(self, body: bytes, timeout_s: float | None) -> str:
@@ -125,27 +121,28 @@ class Plugin:
         connection = self._connected()
         connection.settimeout(timeout_s)
         try:
-            _send(connection, head.encode() + body)
-            status, answer = read_answer(connection.recv)
+            status, answer = exchange(connection, head.encode() + body)
         except TimeoutError as error:
-            raise Failure(f"{self._endpoint.name} did not respond within {timeout_s:g} s") from error
+            raise Failure(f"{self.name} did not respond within {timeout_s:g} s") from error
         except (AnswerError, OSError) as error:
             # Go's client says no more; what it was that broke off is worth a few words.
-            raise Failure(f'Post "http://a/": EOF (connection to {self._endpoint.name} failed: {error})') from error
+            raise Failure(f'Post "http://a/": EOF (connection to {self.name} failed: {error})') from error
         finally:
             connection.close()
-        if status != 200:
+        if status != 200 and not answer.lstrip().startswith(b"{"):  # a JSON-RPC error may come with any status
             told = answer.decode(errors="replace").strip()
-            raise Failure(f"{self._endpoint.name} answered with HTTP status {status}: {told}")
+            raise Failure(f"{self.name} answered with HTTP status {status}: {told}")
         return answer.decode(errors="replace")
 
     def _connected(self) -> socket:
-        address, name = self._endpoint.address, self._endpoint.name
+        address, name = self._address, self.name
         if "://" in address:
-            return connected(name, address, CONNECT_S)
+            return _connect_tcp(name, address, self._connect_s or CONNECT_S)
         connection = socket(AF_UNIX, SOCK_STREAM)
         try:
+            connection.settimeout(self._connect_s)
             connection.connect(address)
+            self.pid = int.from_bytes(connection.getsockopt(SOL_SOCKET, SO_PEERCRED, 12)[:4], sys.byteorder)
             return connection
         except (ConnectionRefusedError, FileNotFoundError) as error:
             connection.close()
@@ -156,16 +153,8 @@ class Plugin:
             raise Failure(f'Post "http://a/": dial unix {address}: connect: {why}') from error
 
 
-def _send(connection: socket, request: bytes) -> None:
-    """A plugin that refuses what it has not read yet hangs up on it: why, stands in its answer."""
-    try:
-        connection.sendall(request)
-    except (BrokenPipeError, ConnectionResetError):
-        return
-
-
 def _result(answer: str) -> str:
-    """The result as it is written. _RpcError: there is an error instead."""
+    """The result as it is written. RpcFailure: there is an error instead."""
     if not answer.strip():
         raise Failure("EOF")
     if not isinstance(read(answer), dict):
@@ -173,7 +162,7 @@ def _result(answer: str) -> str:
     found = members(answer)
     error = read(found.get("error", NULL))
     if error is not None:
-        raise _RpcError(text(field(error, "message")) or found["error"])
+        raise RpcFailure(text(field(error, "message")) or found["error"])
     if found.get("result", NULL) == NULL:
         raise Failure("result is null")
     return found["result"]
@@ -195,92 +184,46 @@ def text(value: Any) -> str:
 
 # --- Where plugins are: the files of one folder (infrakit-compat.md 2.1).
 
-LISTEN = ".listen"
-"""A file of this kind holds where a plugin on another host listens: `tcp://host:port`."""
-COMPANIONS = (".pid", ".lock")
-"""Files that later generations and skep lay beside a socket."""
-LISTEN_BYTES_MAX = 4096
-
-
-class Endpoint:
-    """A plugin's name, and where it listens: the path of a socket, or `tcp://host:port`.
-
-    part: which of several objects behind the socket is meant; what stands behind the slash in its name.
-    """
-
-    def __init__(self, name: str, address: str, part: str = "") -> None:
-        self.name, self.address, self.part = name, address, part
-
 
 def plugins_folder(environ: Mapping[str, str] = os.environ) -> str:
     """`$INFRAKIT_PLUGINS_DIR`, else `~/.infrakit/plugins`; made for this user alone where it is not there."""
-    home = os.path.expanduser("~")
-    if not environ.get("INFRAKIT_PLUGINS_DIR") and home == "~":
-        raise Failure(f"user {os.getuid()} has no home folder: set HOME or INFRAKIT_PLUGINS_DIR")
-    folder = environ.get("INFRAKIT_PLUGINS_DIR") or os.path.join(home, ".infrakit", "plugins")
     try:
-        os.makedirs(folder, mode=0o700, exist_ok=True)
+        folder = discovery.plugins_folder(environ)
+        os.makedirs(folder, mode=0o700, exist_ok=True)  # noqa: PTH103 - pathlib is slow to import
+    except discovery.NoHomeError as error:
+        raise Failure(str(error)) from error
     except OSError as error:
         raise Failure(f"mkdir {folder}: {(error.strerror or str(error)).lower()}") from error
     return folder
 
 
-def find(name: str) -> Endpoint:
-    """The plugin of this name; `lookup/part` means one of several behind a socket. Failure: there is none."""
+def find(name: str, interface: str, log: Log) -> Plugin:
+    """Find the plugin `NAME` or `NAME/PART`, or raise Failure."""
     lookup, _, part = name.partition("/")
-    if lookup in {"", ".", ".."} or "\0" in name:
+    found = discovery.find_plugin(plugins_folder(), lookup) if lookup and "\0" not in name else None
+    if found is None:
         raise Failure(f"Plugin not found: {name}")
-    folder = plugins_folder()
-    for file in (lookup, lookup + LISTEN):
-        address = _address(os.path.join(folder, file))
-        if address:
-            return Endpoint(name, address, part)
-    raise Failure(f"Plugin not found: {name}")
+    return Plugin(BlockingClient(name, found.address, log), interface, part)
 
 
-def every(log: Log) -> list[Endpoint]:
-    """All plugins by name. What lies there and is none gets a warning; folders do not."""
+def list_plugins(log: Log) -> list[discovery.Endpoint]:
+    """All plugins, sorted by name. Logs a warning for each unexpected file."""
+
+    def warn(path: str) -> None:
+        if not path.endswith(COMPANIONS):
+            log.warning(f"Loading plugin err= File is not a socket: {path}")
+
     folder = plugins_folder()
     try:
-        files = sorted(os.listdir(folder))
+        return discovery.list_plugins(folder, warn)
     except OSError as error:
         raise Failure(f"open {folder}: {(error.strerror or str(error)).lower()}") from error
-    found = []
-    for file in files:
-        path = os.path.join(folder, file)
-        address = _address(path)
-        if address:
-            found.append(Endpoint(file.removesuffix(LISTEN), address))
-        elif not _is_folder(path) and os.path.splitext(file)[1] not in COMPANIONS:
-            log.warning(f"Loading plugin err= File is not a socket: {path}")
-    return found
-
-
-def _address(path: str) -> str:
-    """Empty where no plugin listens by this file. A link to a socket is none, as InfraKit has it."""
-    try:
-        if S_ISSOCK(os.lstat(path).st_mode):
-            return path
-        if not path.endswith(LISTEN):
-            return ""
-        with open(path, encoding="ascii") as file:
-            address = file.read(LISTEN_BYTES_MAX).strip()
-    except (OSError, ValueError):
-        return ""
-    return address if address.startswith(("tcp://", "http://", "https://")) else ""
-
-
-def _is_folder(path: str) -> bool:
-    try:
-        return S_ISDIR(os.lstat(path).st_mode)
-    except OSError:
-        return True  # gone meanwhile: nothing to warn of
 
 
 # --- Plugins on another host, which a `.listen` file names.
 
 
-def connected(name: str, address: str, timeout_s: float) -> TcpSocket:
+def _connect_tcp(name: str, address: str, timeout_s: float) -> TcpSocket:
     """A connection to `tcp://host:port`. Failure: nobody is reached in time."""
     import socket  # noqa: PLC0415 - few plugins are on another host
 
@@ -289,11 +232,10 @@ def connected(name: str, address: str, timeout_s: float) -> TcpSocket:
         raise Failure(f"{name} has the invalid address {address}: expected tcp://host:port")
     try:
         connection = socket.create_connection((host.strip("[]"), int(port)), timeout_s)
-    except (OSError, OverflowError) as error:
+    except (OSError, OverflowError, ValueError) as error:
         raise Failure(f'Post "http://a/": dial tcp {host}:{port}: {error}') from error
-    connection.settimeout(None)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    return _secured(connection, host) if address.startswith("https:") else connection
+    return _secured(connection, host) if address.lower().startswith("https:") else connection
 
 
 def _secured(connection: TcpSocket, host: str) -> TcpSocket:

@@ -6,6 +6,10 @@ import os
 import sys
 import time
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
 # --- Lines for stderr as logrus wrote them: what InfraKit's users and their scripts know (infrakit-compat.md 1.2).
 
 FATAL, WARNING, DEBUG = 1, 3, 5
@@ -95,3 +99,30 @@ def _character(one: str) -> str:
 
 class Failure(Exception):  # noqa: N818 - it is told to people, in InfraKit's words
     """Printed to stderr as one line of logrus (infrakit-compat.md 1.2)."""
+
+
+def say(*lines: str) -> None:
+    """Print them; a terminal gets no control characters but the tabs that are ours."""
+    if sys.stdout.isatty():
+        lines = tuple("".join(one if one.isprintable() or one in "\t\n" else " " for one in line) for line in lines)
+    _printing(lambda: sys.stdout.writelines(f"{line}\n" for line in lines))
+
+
+def flush() -> None:
+    """Have it written now what was printed. Failure: standard output is full, or closed, as in `say`."""
+    _printing(sys.stdout.flush)
+
+
+def _printing(act: Callable[[], None]) -> None:
+    try:
+        act()
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        drop_output()
+        raise Failure(f"write /dev/stdout: {(error.strerror or str(error)).lower()}") from error
+
+
+def drop_output() -> None:
+    """What is still to be written goes nowhere: the interpreter's last flush shall not complain either."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

@@ -6,8 +6,8 @@ import io
 import os
 import sys
 
-from skep.infrakit.cli.log import Failure, Log
-from skep.infrakit.cli.plugins import drop_output, flush, say
+import skep
+from skep.infrakit.cli.log import Failure, Log, drop_output, flush, say
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -102,9 +102,9 @@ class Call:
 
     def plugin(self, interface: str) -> Plugin:
         """The plugin of `--name`, once it has said that it is one of these. Failure: it is not there, or it is not."""
-        from skep.infrakit.cli.client import Plugin, find  # noqa: PLC0415 - help needs no plugin
+        from skep.infrakit.cli.client import find  # noqa: PLC0415 - help needs no plugin
 
-        plugin = Plugin(find(self.flags["name"]), interface, self.log)
+        plugin = find(self.flags["name"], interface, self.log)
         plugin.shake_hands()
         return plugin
 
@@ -137,7 +137,7 @@ INSTANCE_FILE, INSTANCE_ID = ("<instance configuration>",), ("<instance ID>",)
 FLAVOR_FILE = ("<flavor configuration>",)
 
 COMMANDS = (
-    Command("version", "plugins:version", (), "Print build version information", counted=False),
+    Command("version", "main:version", (), "Print build version information", counted=False),
     Command("plugin ls", "plugins:plugin_ls", (), "List available plugins", QUIET, JSON, counted=False),
     Command("group commit", "plugins:group_commit", GROUP_FILE, "Commit a group configuration; - reads stdin", PRETEND),
     Command("group free", "plugins:group_free", GROUP_ID, "Free a group from active monitoring, nondestructive"),
@@ -337,6 +337,11 @@ def _unknown(spelled: str) -> str:
 
 TITLE = "infrakit cli"
 OTHERS = {"version": "Print build version information"}
+
+
+def version(_: Call) -> None:
+    """Print the version. Builds carry no revision."""
+    say(f"Version: {skep.__version__}", "Revision: Unspecified")
 
 
 def help_text(line: Line) -> str:

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import sys
-
-import skep
-from skep.infrakit.cli.client import every, field, text
+from skep.infrakit.cli.client import field, list_plugins, text
 from skep.infrakit.cli.documents import group_spec, instance_spec, read_document
 from skep.infrakit.cli.json_text import NULL, compact, elements, indented, members, read, string, strings
-from skep.infrakit.cli.log import Failure
+from skep.infrakit.cli.log import Failure, say
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable
     from typing import Any
 
     from skep.infrakit.cli.main import Call
@@ -22,33 +17,6 @@ if TYPE_CHECKING:
 # --- What InfraKit's lists look like; scripts cut them by their tabs (infrakit-compat.md 1.2).
 
 NO_LOGICAL_ID = "  -   "
-
-
-def say(*lines: str) -> None:
-    """Print them; a terminal gets no control characters but the tabs that are ours."""
-    if sys.stdout.isatty():
-        lines = tuple("".join(one if one.isprintable() or one in "\t\n" else " " for one in line) for line in lines)
-    _printing(lambda: sys.stdout.writelines(f"{line}\n" for line in lines))
-
-
-def flush() -> None:
-    """Have it written now what was printed. Failure: standard output is full, or closed, as in `say`."""
-    _printing(sys.stdout.flush)
-
-
-def _printing(act: Callable[[], None]) -> None:
-    try:
-        act()
-    except BrokenPipeError:
-        raise
-    except OSError as error:
-        drop_output()
-        raise Failure(f"write /dev/stdout: {(error.strerror or str(error)).lower()}") from error
-
-
-def drop_output() -> None:
-    """What is still to be written goes nowhere: the interpreter's last flush shall not complain either."""
-    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def instances(descriptions: str, quiet: bool) -> list[str]:
@@ -236,18 +204,10 @@ def instance_destroy(call: Call) -> None:
 
 def plugin_ls(call: Call) -> None:
     """Print every plugin that the folder knows; whether they answer is not asked."""
-    found = every(call.log)
+    found = list_plugins(call.log)
     if call.flags["json"]:
         rows = [f'{{"Name":{string(one.name)},"Listen":{string(one.address)}}}' for one in found]
         say(indented(f"[{','.join(rows)}]", "", "  "))
         return
     header = [] if call.flags["quiet"] else [f"{'NAME':<20}\tLISTEN"]
     say(*header, *(f"{one.name:<20}\t{one.address}" for one in found))
-
-
-# --- `infrakit version`.
-
-
-def version(_: Call) -> None:
-    """Print which release this is; it is not stamped with a revision."""
-    say(f"Version: {skep.__version__}", "Revision: Unspecified")

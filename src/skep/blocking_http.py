@@ -4,6 +4,7 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from _socket import socket
     from collections.abc import Callable
     from typing import Any
 
@@ -106,6 +107,15 @@ def write_request(method: str, path: str, body: object = None) -> bytes:
     content = write_json(body).encode("ascii")
     head += f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n\r\n"
     return head.encode("ascii") + content
+
+
+def exchange(connection: socket, request: bytes) -> tuple[int, bytes]:
+    """Send a request, and return the status and body of the response."""
+    try:  # noqa: SIM105 - contextlib is slow to import
+        connection.sendall(request)
+    except (BrokenPipeError, ConnectionResetError):
+        pass  # the server may reject a request before reading all of it; its response gives the reason
+    return read_answer(connection.recv)
 
 
 def read_answer(receive: Callable[[int], bytes]) -> tuple[int, bytes]:
