@@ -1,4 +1,8 @@
-"""Instance plugin `file`."""
+"""Instance plugin `file`: a machine is a file that contains its spec, and nothing runs.
+
+Use it to inspect what a group would create, or to feed programs that create machines from these files. The format
+matches InfraKit's byte for byte (infrakit-compat.md 5.2).
+"""
 
 import asyncio
 import ctypes
@@ -25,41 +29,41 @@ from skep.specs.go_json import go_escape, go_string
 from skep.specs.json_reader import read_json
 from skep.specs.schema import Properties, RawProperties, read
 
-# --- A machine of the plugin `file` as text, byte for byte as InfraKit writes it (infrakit-compat.md 5.2), and back.
+# --- File format
 
 _HTML = re.compile("[<>&\u2028\u2029]")
 
 _TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
 _STEP = "  "
 _DEEPER = ("\n  ", "\n    ", "\n      ")
-"""Line breaks with Go's prefix, and what stands before the closing brace of each level."""
+"""Line break, Go's prefix and the indentation of the closing brace, for each nesting level."""
 
 
 class _Kept(Properties):
-    """Whatever was written: it means nothing to this plugin, and is kept for who reads the file."""
+    """Arbitrary properties, stored only for readers of the file."""
 
     properties: RawProperties = "null"
 
 
 class _File(msgspec.Struct):
-    """What a description is made of; all else in the file is passed over."""
+    """The fields needed to describe a machine. Others are ignored."""
 
     tags: dict[str, str] | None = msgspec.field(name="Tags", default=None)
     logical_id: str | None = msgspec.field(name="LogicalID", default=None)
 
 
 def kept(properties: RawJson) -> str:
-    """The properties as they go into the file: spelled as written, white space left out. InvalidError for no JSON.
+    """Return the properties as written, without white space. Raise InvalidError for invalid JSON.
 
-    A key may be there twice, as in Go (infrakit-compat.md 1.3): specs in which one is are refused before they get here.
+    Duplicate keys are allowed, as in Go. Specs that contain them are rejected earlier (infrakit-compat.md 1.3).
     """
     if faults := read_json(properties.decode(errors="surrogateescape")).faults:
-        raise InvalidError([replace(fault, line=0) for fault in faults])  # what ends too soon could pass below
+        raise InvalidError([replace(fault, line=0) for fault in faults])  # truncated JSON could pass below
     return read(RawJson(b'{"Properties":' + properties + b"}"), _Kept, lenient=True).properties
 
 
 def encoded(name: str, spec: InstanceSpec, properties: str) -> str:
-    """What Go's `json.MarshalIndent(v, "  ", "  ")` prints of ID, LogicalID, Tags and Spec."""
+    """Format ID, LogicalID, Tags and Spec like Go's `json.MarshalIndent(v, "  ", "  ")`."""
     logical_id = "null" if spec.logical_id is None else go_string(spec.logical_id)
     inner = {
         "Properties": _laid_out(properties, _DEEPER[2]),
@@ -78,7 +82,7 @@ def encoded(name: str, spec: InstanceSpec, properties: str) -> str:
 
 
 def decoded(text: bytes) -> tuple[Mapping[str, str], str | None]:
-    """Tags and logical ID; ValueError for what is no machine."""
+    """Return the tags and logical ID. Raise ValueError for an invalid machine file."""
     try:
         file = msgspec.json.decode(text, type=_File)
     except msgspec.DecodeError as error:
@@ -96,7 +100,7 @@ def _wrapped(opening: str, parts: Sequence[str], closing: str, newline: str) -> 
 
 
 def _tags(tags: Mapping[str, str], newline: str) -> str:
-    """In byte order of their names; null for none, as Go writes a map that was never made."""
+    """Format tags in byte order of their names. No tags give null, like a nil map in Go."""
     names = sorted(tags, key=lambda name: name.encode(errors="replace"))
     return _object({go_string(name)[1:-1]: go_string(tags[name]) for name in names}, newline) if tags else "null"
 
@@ -108,7 +112,7 @@ def _attachments(attachments: tuple[Attachment, ...], newline: str) -> str:
 
 @lru_cache(maxsize=256)
 def _laid_out(text: str, newline: str) -> str:
-    """JSON that somebody wrote, over several lines; empty objects and lists stay on one."""
+    """Indent the user's JSON. Empty objects and lists stay on one line."""
     parts: list[str] = []
     opened = False
     for token in _TOKEN.findall(_HTML.sub(go_escape, text)):
@@ -126,7 +130,7 @@ def _laid_out(text: str, newline: str) -> str:
     return "".join(parts)
 
 
-# --- What happens in a folder, as the kernel tells it (inotify): nothing runs while nothing happens.
+# --- Watching the folder
 
 _CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _DELETE = 0x8, 0x40, 0x80, 0x200
 _DELETE_SELF, _MOVE_SELF, _OVERFLOW, _IGNORED = 0x400, 0x800, 0x4000, 0x8000
@@ -136,11 +140,11 @@ _OVER = _DELETE_SELF | _MOVE_SELF | _IGNORED
 
 _HEADER = struct.Struct("iIII")
 _READ_BYTES = 64 * 1024
-"""Some thousand events at once: who makes many files is told of them together."""
+"""Room for about a thousand events, so that bulk changes arrive together."""
 
 
 class FolderWatch:
-    """Watches from its making on. A context; UnavailableError where the folder can't be watched."""
+    """Context manager that watches a folder with inotify from construction on, or raises UnavailableError."""
 
     def __init__(self, folder: Path) -> None:
         libc = ctypes.CDLL(None, use_errno=True)
@@ -164,7 +168,7 @@ class FolderWatch:
         self._fd = -1
 
     async def changes(self) -> AsyncIterator[frozenset[str]]:
-        """Names of files that were written, came or went; none when any may have. Ends with the folder."""
+        """Yield the names of changed files until the folder is gone. An empty set means any file may have changed."""
         loop, readable = asyncio.get_running_loop(), asyncio.Event()
         loop.add_reader(self._fd, readable.set)
         try:
@@ -181,7 +185,7 @@ class FolderWatch:
 
 
 def _read(fd: int) -> tuple[int, frozenset[str]]:
-    """All masks together, and all names; nothing where nothing is waiting."""
+    """Return the combined mask and the file names of pending events."""
     try:
         data = os.read(fd, _READ_BYTES)
     except BlockingIOError:
@@ -198,44 +202,41 @@ def _read(fd: int) -> tuple[int, frozenset[str]]:
     return together, frozenset(names)
 
 
-# --- Instance plugin `file`: a machine is a file that tells what was asked for, and nothing runs (infrakit-compat.md
-# 5.2).
-#
-# For looking at what a group would make, and for programs that make machines out of such files.
+# --- Plugin
 
 log = structlog.get_logger()
 
 GROUP_TAG = "infrakit.group"
 
 _NAME = re.compile(r"instance-[A-Za-z0-9._-]+")
-"""What a machine may be called: a name in the folder and never a way out of it."""
+"""Valid machine names. The pattern prevents path traversal."""
 
 _UNFINISHED = re.compile(r"\.instance-[A-Za-z0-9._-]+\.new")
 LEFTOVER_S = 60.0
-"""A file is written in a moment: one that is unfinished for so long was left by a process that died."""
+"""Age at which a temporary file counts as left behind by a crashed process."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Known:
-    """What a file said when it looked like `mark`; None for what is no machine."""
+    """A cached file, valid while `mark` matches. `description` is None for an invalid file."""
 
     mark: tuple[int, int, int]
     description: InstanceDescription | None
 
 
 class FileInstances:
-    """Implements ports.InstancePlugin and ports.Watchable. Calls are short and block; none waits in between.
+    """Implements ports.InstancePlugin and ports.Watchable. Calls block briefly and never interleave.
 
-    Files are 0600 and the folder, where this makes it, 0700: Init may hold a join token. A file appears whole or not
-    at all, and is read again only when it changed. What a power loss takes is missing, and is made again.
+    Files have mode 0600 and a new folder 0700, because Init may contain a join token. Files are written atomically and
+    reread only after a change. A machine lost in a power failure is created again.
     """
 
     def __init__(self, folder: Path) -> None:
-        """The folder is made with the first machine; files that InfraKit made in it are machines too."""
+        """The folder is created with the first machine. InfraKit's files in it count as machines too."""
         self._folder = folder
         self._known: dict[str, _Known] = {}
         self._there = asyncio.Event()
-        """The folder was there when it was last looked at."""
+        """Set if the folder existed at the last check."""
 
     async def validate(self, properties: RawJson) -> None:
         _properties(properties)
@@ -252,7 +253,7 @@ class FileInstances:
 
     def _write(self, name: str, spec: InstanceSpec, text: str) -> None:
         fresh = self._folder / f".{name}.new"
-        fresh.unlink(missing_ok=True)  # of a process that died
+        fresh.unlink(missing_ok=True)  # left by a crashed process
         descriptor = self._open_new(fresh)
         try:
             with os.fdopen(descriptor, "wb") as file:
@@ -274,7 +275,7 @@ class FileInstances:
         return os.open(path, flags, 0o600)
 
     async def destroy(self, instance: str) -> None:
-        """What can't be the name of a machine is none, so that no file outside or beside is ever touched."""
+        """Ignore invalid machine names, so that no other file is ever removed."""
         if _NAME.fullmatch(instance):
             try:
                 (self._folder / instance).unlink(missing_ok=True)
@@ -282,7 +283,7 @@ class FileInstances:
                 raise UnavailableError(f"could not destroy machine {instance}: {error}") from error
 
     async def remove_everything(self) -> tuple[str, ...]:
-        """All machines, and the folder unless something else is in it. Says what it removed: `file NAME`."""
+        """Remove all machines, and the folder if it is then empty. Return `file NAME` for each machine."""
         machines = await self.describe({})
         for machine in machines:
             await self.destroy(machine.id)
@@ -291,7 +292,7 @@ class FileInstances:
         return tuple(f"file {machine.id}" for machine in machines)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        """In the order of the names. Files that are no machines are passed over, with a warning when they change."""
+        """List machines by name. Invalid files are skipped, with one warning per change."""
         try:
             found = self._scan()
         except OSError as error:
@@ -316,7 +317,7 @@ class FileInstances:
         return [known.description for known in self._known.values() if known.description is not None]
 
     def _look(self, name: str) -> InstanceDescription | None:
-        """One machine as its file says now; None where there is none."""
+        """Read one machine from its file, or return None."""
         try:
             status = os.lstat(self._folder / name)
             known = self._known[name] = self._current(name, status, self._known.get(name))
@@ -338,7 +339,7 @@ class FileInstances:
         return _Known(mark, None)
 
     def _read(self, name: str) -> bytes:
-        """ValueError for what can't be read. A link is not followed, for what it leads to is not ours."""
+        """Raise ValueError if the file is unreadable. Symlinks are not followed: skep does not own their targets."""
         try:
             with os.fdopen(os.open(self._folder / name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC), "rb") as file:
                 return file.read()
@@ -356,7 +357,7 @@ class FileInstances:
                     yield group
 
     def _groups(self, names: frozenset[str]) -> set[str]:
-        """Whose machines these are or were; empty text for what nobody knows, and for any that may have changed."""
+        """Return the groups of these files, before and after the change. An empty name means any group."""
         if not names:
             return {""}
         machines = [name for name in names if _NAME.fullmatch(name)]
@@ -367,7 +368,7 @@ class FileInstances:
 
 
 def _is_leftover(entry: os.DirEntry[str]) -> bool:
-    """Whether it is a file that nobody will finish; a folder or link of that name is somebody else's."""
+    """Whether the entry is an abandoned temporary file. Folders and symlinks are never skep's."""
     if not _UNFINISHED.fullmatch(entry.name) or not entry.is_file(follow_symlinks=False):
         return False
     return entry.stat(follow_symlinks=False).st_mtime < time.time() - LEFTOVER_S
@@ -375,7 +376,7 @@ def _is_leftover(entry: os.DirEntry[str]) -> bool:
 
 @lru_cache(maxsize=1024)
 def _properties(properties: RawJson) -> str:
-    """Any object, as InfraKit's takes it, or null. InvalidError has every fault."""
+    """Accept any object or null, as InfraKit does. InvalidError lists all faults."""
     try:
         text = kept(properties)
     except InvalidError as error:
@@ -388,7 +389,7 @@ def _properties(properties: RawJson) -> str:
 
 
 def _mark(status: os.stat_result) -> tuple[int, int, int]:
-    """Another one for every file that is put in its place, and for every change but a very quick one."""
+    """Return a stamp that changes when the file is replaced or modified. It can miss very quick edits."""
     return status.st_ino, status.st_size, status.st_mtime_ns
 
 

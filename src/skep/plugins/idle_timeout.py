@@ -1,4 +1,4 @@
-"""Programs that are waited for as long as they move data: nobody knows how long a download takes."""
+"""Idle timeout for child processes. A fixed timeout would cut off long downloads."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
@@ -8,17 +8,17 @@ from typing import Any, TypeVar
 T = TypeVar("T")
 
 LOOK_S = 30.0
-"""Between two looks at what was moved."""
+"""Interval between I/O measurements."""
 MOVING_BYTES = 1024 * 1024
-"""From one look to the next: a program that only asks again and again whether something is ready moves less."""
+"""Minimum I/O per interval that counts as progress. A process that only polls stays below it."""
 
 
 async def unless_idle(
     end: Coroutine[Any, Any, T], pid: int, idle_s: float, moved: Callable[[int], int] | None = None
 ) -> T:
-    """What `end`, the end of a process, gives. TimeoutError once it, and what it has started, were idle for `idle_s`.
+    """Await `end`, the exit of a process. Raise TimeoutError if it and its children are idle for `idle_s`.
 
-    pid: of the process, which leads a session of its own. moved: how many bytes those of a session have moved.
+    `pid` must be a session leader. `moved` returns the I/O bytes of a session.
     """
     count, loop = moved or moved_bytes, asyncio.get_running_loop()
     ending = asyncio.ensure_future(end)
@@ -40,12 +40,12 @@ async def unless_idle(
 
 
 def moved_bytes(session: int) -> int:
-    """Read and written by the processes of a session, with those of their children that have ended."""
+    """Return the bytes read and written by a session's processes, including their exited children."""
     return sum(_moved(process) for process in Path("/proc").glob("[0-9]*") if _session(process) == session)
 
 
 def _session(process: Path) -> int:
-    """0 for one that has just ended."""
+    """Return the session ID, or 0 if the process has exited."""
     try:
         return int((process / "stat").read_text(errors="replace").rpartition(")")[2].split()[3])
     except (OSError, IndexError):

@@ -1,4 +1,4 @@
-"""Plugins by name."""
+"""Looks up plugins by name, and defines the tags and machine names that plugins share."""
 
 import hashlib
 import secrets
@@ -11,16 +11,15 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.ports import FlavorPlugin, InstancePlugin, Plugins
 
-# --- Plugins by the name that a spec gives them.
 
 log = structlog.get_logger()
 
 
 class PluginRegistry:
-    """ports.Plugins over those that run in this process. `docker` and `instance-docker` name the same one.
+    """Implements ports.Plugins for built-in plugins. `docker` and `instance-docker` name the same plugin.
 
-    Names that none of them has are looked for `elsewhere`. `shadowed` says of a name that is built in where else there
-    is one of that name, so that nobody takes the one for the other; empty where there is none.
+    Unknown names are looked up in `elsewhere`. `shadowed` returns the location of an external plugin that a built-in
+    name hides, or "".
     """
 
     def __init__(
@@ -54,7 +53,7 @@ class PluginRegistry:
         raise _missing(name, "flavor", self._flavors)
 
     def _tell(self, name: str) -> None:
-        """When a name is used first."""
+        """Warn once per name if it hides an external plugin."""
         if name in self._told:
             return
         self._told.add(name)
@@ -75,11 +74,11 @@ def _missing(name: str, kind: str, plugins: Mapping[str, object]) -> NotFoundErr
     return NotFoundError(f"there is no {kind} plugin {name!r}; there are: {known}")
 
 
-# --- Stands in for an instance plugin that can't work here, and says why wherever it is named.
-
-
 class RefusedInstances:
-    """An InstancePlugin that makes no machines. It has none either, unless they are `out_of_sight`."""
+    """Placeholder for an instance plugin that cannot work on this host. Its errors give the reason.
+
+    It lists no machines. With `out_of_sight`, machines may exist, so listing fails too.
+    """
 
     def __init__(self, why: str, *, out_of_sight: bool = False) -> None:
         self._why, self._out_of_sight = why, out_of_sight
@@ -99,13 +98,11 @@ class RefusedInstances:
         return ()
 
 
-# --- The request that a creation carries: asked for again with the same one, the same machine is meant (ports.py).
-
 REQUEST_TAG = "skep.request"
 
 
 def numbered_name(prefix: str, request: str) -> str:
-    """`PREFIX-` and 63 bits: those of the request, so that asking again finds the same machine, or random ones."""
+    """Return `PREFIX-NUMBER`. The 63 bits come from the request, so a retry finds the same machine, or are random."""
     digest = hashlib.sha256(request.encode()).digest()
     number = int.from_bytes(digest[:8], "big") >> 1 if request else secrets.randbits(63)
     return f"{prefix}-{number}"

@@ -1,6 +1,6 @@
-"""Instance plugin `simulator`: machines that exist in memory only, with the delays and faults that a spec asks for.
+"""Instance plugin `simulator`: in-memory machines with configurable delays and faults.
 
-For trying out what skep does when machines are slow, fail and die. They are gone when skep ends.
+Use it to see how skep handles slow and failing machines. The machines are lost when skep exits.
 """
 
 import asyncio
@@ -29,11 +29,11 @@ from skep.specs.schema import Properties, read
 GROUP_TAG = "infrakit.group"
 
 Chance = Annotated[float, Field(ge=0)]
-"""Below 1 a probability; from 1 on, every so many acts one: 1 is each, 3 is every third. 0 is none."""
+"""Below 1, a probability. From 1, every Nth call: 1 is every call, 3 every third. 0 is never."""
 
 
 class SimulatorProperties(Properties):
-    """What machines of a group are like. Without any of these they are made at once and never fail."""
+    """Delays and faults of a group's machines. By default they are created at once and never fail."""
 
     provision_delay: Duration = 0.0
     boot_delay: Duration = 0.0
@@ -56,9 +56,9 @@ class _Act(StrEnum):
 
 @dataclass(slots=True)
 class _Machine:
-    """Moments are monotonic; `up_s` is when it runs, infinite before Init; `over_s` when it ends by itself.
+    """A machine that runs from `up_s` (infinite before Init) until `over_s`, in monotonic time.
 
-    `inits` counts how often it was given its Init.
+    `inits` counts how often it received its Init.
     """
 
     id: str
@@ -80,7 +80,7 @@ class _Machine:
         return Life.RUNNING if now_s >= self.up_s else Life.PENDING
 
     def start(self, now_s: float) -> None:
-        """It runs after the boot, and as long as it may."""
+        """Schedule the end of the boot and, with DieAfter, the stop."""
         self.up_s = now_s + self.wanted.boot_delay
         self.over_s = self.up_s + (self.wanted.die_after or math.inf)
 
@@ -88,7 +88,7 @@ class _Machine:
 class SimulatorInstances:
     """Implements ports.InstancePlugin, Bootable, Startable and Watchable.
 
-    The same calls in the same order with the same `Seed` meet the same faults, each group for itself.
+    Faults are deterministic: within a group, the same calls and the same `Seed` give the same faults.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -119,7 +119,7 @@ class SimulatorInstances:
         return machine.id
 
     async def _make(self, spec: InstanceSpec) -> _Machine:
-        """The machine of this request, after the time that making one takes."""
+        """Find or create the request's machine, and wait for ProvisionDelay."""
         wanted, request = _wanted(spec.properties), spec.tags.get(REQUEST_TAG, "")
         machine = self._machines.get(_id(request)) if request else None
         now_s = self._clock.monotonic_s()
@@ -135,7 +135,7 @@ class SimulatorInstances:
         return machine
 
     def _happens(self, group: str, wanted: SimulatorProperties, act: _Act, chance: float) -> bool:
-        """Counted, or drawn from a row of numbers that is the group's own."""
+        """Whether a fault occurs, by call count or from the group's own random sequence."""
         if chance >= 1:
             self._acts[group, act] += 1
             return self._acts[group, act] % int(chance) == 0
@@ -174,7 +174,7 @@ class SimulatorInstances:
         return [InstanceDescription(m.id, m.spec.logical_id, m.spec.tags, m.life(now_s), m.created_s) for m in found]
 
     def stop(self, instance: str) -> None:
-        """End a machine now, as DieAfter would."""
+        """Stop a machine now, as DieAfter would."""
         machine = self._machines[instance]
         machine.over_s = self._clock.monotonic_s()
         self._tell(machine)
@@ -201,7 +201,7 @@ class SimulatorInstances:
 
 
 class _Watcher:
-    """Who is to be told of what happens, and of what time brings: a machine that comes up, or ends."""
+    """Queue of one subscriber's changes, including scheduled boots and stops."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -215,7 +215,7 @@ class _Watcher:
         self._news.set()
 
     async def groups(self) -> set[str]:
-        """Those of which something is due; waits until something is."""
+        """Wait until changes are due, and return their groups."""
         while not (found := self._taken(self._clock.monotonic_s())):
             self._news.clear()
             await self._until(self._due[0][0] if self._due else None)
@@ -228,7 +228,7 @@ class _Watcher:
         return found
 
     async def _until(self, moment_s: float | None) -> None:
-        """The moment, or the next news."""
+        """Wait until `moment_s` or the next change."""
         waits: list[asyncio.Future[object]] = [asyncio.ensure_future(self._news.wait())]
         if moment_s is not None:
             waits.append(asyncio.ensure_future(self._clock.sleep(moment_s - self._clock.monotonic_s())))
@@ -245,5 +245,5 @@ def _wanted(properties: RawJson) -> SimulatorProperties:
 
 
 def _id(request: str) -> str:
-    """The same for the same request."""
+    """Derive a stable machine ID from the request."""
     return f"sim-{hashlib.sha256(request.encode()).hexdigest()[:12]}"

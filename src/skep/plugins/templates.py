@@ -1,4 +1,8 @@
-"""Sandboxed Jinja2 templates, fetched by URL."""
+"""Renders Jinja2 templates of scripts and files in a sandbox with resource limits.
+
+The sandbox protects this process: a template cannot read files, call unlisted functions or run forever. It does not
+protect the machine, where the template's author can run any script.
+"""
 
 import json
 import re
@@ -21,38 +25,33 @@ from skep.model.spec import Allocation
 from skep.ports import Fetch
 from skep.specs.endpoints import shown_url
 
-# --- Templates of scripts and files: Jinja2 in a sandbox, with limits, and errors that name file and line.
-#
-# Whoever may write a template may write a script, so the sandbox guards this process and not the machine: a template
-# reads no file, calls nothing but what is listed here, and ends.
 
 TEXT_MAX = 1024 * 1024
-"""Characters of a result, and of any text on the way to it: user data of clouds ends at 16 KiB to 256 KiB."""
+"""Maximum characters of a result or intermediate string. Clouds limit user data to between 16 and 256 KiB."""
 
 STEPS_MAX = 100_000
-"""Turns of loops and calls in one rendering: a tenth of a second."""
+"""Maximum loop iterations and calls per rendering: about 0.1 s."""
 
 WORK_MAX = 16 * TEXT_MAX
-"""Characters, and parts of lists, that the methods and operators of one rendering are given together: some seconds at
-the worst."""
+"""Maximum characters and list items passed to methods and operators per rendering: a few seconds at worst."""
 FILTER_WORK = 8
-"""What is given to a filter counts so often: to sort takes as much longer than to compare."""
+"""Cost factor for filter arguments, because sorting takes longer than comparing."""
 
 BITS_MAX = 4096
-"""Of an integer that is reckoned with."""
+"""Maximum size of an integer in arithmetic."""
 
 METHODS = frozenset(
     {"endswith", "get", "items", "keys", "lower", "lstrip", "rstrip", "split", "splitlines", "startswith"}
     | {"strip", "title", "upper", "values"}
 )
-"""Methods of strings and maps that a template may call: none makes much of little."""
+"""String and map methods that templates may call. None returns much more than its input."""
 
 _FILTERS = frozenset(
     {"abs", "capitalize", "d", "default", "dictsort", "first", "float", "int", "items", "last", "length", "list"}
     | {"lower", "map", "max", "min", "reject", "rejectattr", "reverse", "select", "selectattr", "sort", "string"}
     | {"title", "trim", "unique", "upper"}
 )
-"""Those of Jinja2 that make no more than they are given."""
+"""Jinja2 filters whose output is no larger than their input."""
 
 Value = TypeVar("Value")
 
@@ -61,9 +60,9 @@ _PLACE = "<template>"
 
 
 def render(text: str, name: str, values: Mapping[str, object]) -> str:
-    """`text` with `values` put in; `name` is what errors call the template, a file or URL.
+    """Render `text` with `values`. `name` is the file or URL shown in errors.
 
-    Undefined names are errors. Line breaks stay as they are, the last one too. InvalidError names file and line.
+    Undefined names are errors. All line breaks are kept, including the last. InvalidError names file and line.
     """
     environment = _Environment()
     try:
@@ -73,7 +72,7 @@ def render(text: str, name: str, values: Mapping[str, object]) -> str:
     except RecursionError as error:
         raise _invalid("the template recurses too deeply", name, _line(error.__traceback__)) from None
     except Exception as error:
-        # What a template does wrong shows as any error at all: of a filter, of an operator, of the sandbox.
+        # A bad template can raise any exception, from a filter, an operator or the sandbox.
         raise _invalid(str(error) or type(error).__name__, name, _line(error.__traceback__)) from None
 
 
@@ -82,7 +81,7 @@ def _invalid(message: str, name: str, line: int) -> InvalidError:
 
 
 def _line(traceback: TracebackType | None) -> int:
-    """The template's line that was being rendered: Jinja2 puts it into the traceback."""
+    """Return the template line that Jinja2 recorded in the traceback."""
     line = 0
     while traceback is not None:
         if traceback.tb_frame.f_code.co_filename == _PLACE:
@@ -92,7 +91,7 @@ def _line(traceback: TracebackType | None) -> int:
 
 
 class _Environment(SandboxedEnvironment):
-    """For one rendering: what is left of its steps and of its characters is counted here."""
+    """Sandbox for a single rendering. Counts its steps and characters."""
 
     intercepted_binops = frozenset({"+", "-", "*", "/", "//", "**", "%"})
 
@@ -112,7 +111,7 @@ class _Environment(SandboxedEnvironment):
         self.globals = {"range": self._range}
 
     def _parse(self, source: str, name: str | None, filename: str | None) -> nodes.Template:
-        """Loops, `~`, comparisons, tests and slices go through filters of ours, which count."""
+        """Route loops, `~`, comparisons, tests and slices through counting filters."""
         tree = super()._parse(source, name, filename)
         for loop in list(tree.find_all(nodes.For)):
             loop.iter = _filtered(loop.iter, "counted")
@@ -141,7 +140,7 @@ class _Environment(SandboxedEnvironment):
         return super().is_safe_attribute(obj, attr, value)
 
     def wrap_str_format(self, value: Any) -> None:
-        """Jinja2 would let it through, and it makes long texts of short ones."""
+        """Disable str.format. Jinja2 allows it, but it can build huge strings."""
 
     def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
         self._worked(_size_of(operator, left, right))
@@ -158,7 +157,7 @@ class _Environment(SandboxedEnvironment):
             raise SecurityError(f"the template processes more than {WORK_MAX} characters")
 
     def _light(self, value: Value, work: int = 1) -> Value:
-        """The value itself; a list may hold the same long text many times."""
+        """Count the value's full size as work, and return it. A list may repeat one long string many times."""
         weight = _weight(value)
         if weight > TEXT_MAX:
             raise SecurityError(f"a value may have at most {TEXT_MAX} characters")
@@ -166,11 +165,11 @@ class _Environment(SandboxedEnvironment):
         return value
 
     def _compared(self, value: object) -> object:
-        """Templates can call it, so it takes nothing else."""
+        """Templates can call this filter, so it must not accept a cost factor."""
         return self._light(value)
 
     def _bounded(self, filter: Callable[..., Any]) -> Callable[..., Any]:
-        """The filter, which may make a text of whatever it is given; what it gives one by one is counted."""
+        """Wrap a filter to count its arguments, which it may convert to strings, and the items it yields."""
 
         @wraps(filter)
         def bounded(*args: Any, **kwargs: Any) -> Any:
@@ -196,7 +195,7 @@ class _Environment(SandboxedEnvironment):
         return _limited([str(self._light(part)) for part in parts])
 
     def _written(self, value: object) -> object:
-        """Every value on its way out, also out of a macro or into a `set` block."""
+        """Count every output value, including the output of macros and `set` blocks."""
         self._characters += len(value if isinstance(value, str) else str(self._light(value)))
         if self._characters > TEXT_MAX:
             raise SecurityError(f"the template produces more than {TEXT_MAX} characters")
@@ -208,7 +207,7 @@ def _filtered(node: nodes.Node, name: str) -> nodes.Filter:
 
 
 def _weight(value: object) -> int:
-    """About as many as its text has characters; what goes beyond TEXT_MAX is not counted."""
+    """Estimate the value's length as a string. Counting stops at TEXT_MAX."""
     if isinstance(value, str | range):
         return len(value)
     parts: Iterable[object] = ()
@@ -242,7 +241,7 @@ def _replace(text: str, old: str, new: str) -> str:
 
 
 def _size_of(operator: str, left: object, right: object) -> int:
-    """Of what it takes and makes. Refused is what makes much of little: long texts, lists and numbers."""
+    """Return the cost of an operation. Reject oversized strings, lists and numbers."""
     if operator == "%" and isinstance(left, str):
         raise SecurityError("string formatting with % is not supported; concatenate with ~")
     if isinstance(left, int) and isinstance(right, int):
@@ -263,7 +262,7 @@ def _size_of_numbers(operator: str, left: int, right: int) -> int:
     return 1
 
 
-# --- Init scripts by URL: the variables that templates of every flavor have, and how one becomes a script.
+# --- Init script templates
 
 FIELD = "InitScriptTemplateURL"
 GROUP_TAG = "infrakit.group"
@@ -272,7 +271,7 @@ Values = Mapping[str, object]
 
 
 def template_values(properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> dict[str, object]:
-    """The variables of infrakit-compat.md 4.1 that say for which machine of which group the script is."""
+    """Return the template variables that describe the machine and its group (infrakit-compat.md 4.1)."""
     logical_ids = list(allocation.logical_ids)
     sequence = logical_ids.index(spec.logical_id) if spec.logical_id in logical_ids else 0
     return {
@@ -285,14 +284,14 @@ def template_values(properties: RawJson, spec: InstanceSpec, allocation: Allocat
 
 
 async def script_of(fetch: Fetch | None, url: str, values: Values) -> str:
-    """The script that the template at `url` makes of `values`."""
+    """Fetch the template at `url` and render it with `values`."""
     if fetch is None:
         raise RejectedError(f"cannot fetch {shown_url(url)}: this flavor is not set up to fetch templates")
     return render(await fetch.text(url), shown_url(url), values)
 
 
 async def check_template(fetch: Fetch | None, url: str, *samples: Values) -> None:
-    """InvalidError where it is not there, or does not become a script with these values."""
+    """Raise InvalidError if the template is missing or fails to render with any sample."""
     try:
         for sample in samples:
             await script_of(fetch, url, sample)
@@ -303,19 +302,18 @@ async def check_template(fetch: Fetch | None, url: str, *samples: Values) -> Non
 
 
 def sample_spec(allocation: Allocation) -> InstanceSpec:
-    """A member of the group as it might be, to try a template with."""
+    """Return a sample group member for validating templates."""
     return InstanceSpec(logical_id=allocation.logical_ids[0] if allocation.logical_ids else None)
 
 
 def sample_values(properties: RawJson, allocation: Allocation) -> dict[str, object]:
-    """The variables as `sample_spec` has them; whatever tags and properties of the machine a template asks for are
-    there, since nobody knows them before it is made."""
+    """Return the variables of `sample_spec`. Any tag or property resolves, as the real ones are not known yet."""
     values = template_values(properties, sample_spec(allocation), allocation)
     return values | {"INSTANCE": {"Tags": _Whatever(), "Init": "", "Properties": _Whatever()}}
 
 
 class _Whatever(dict[str, object]):
-    """A map that has every key, and that can be looped over."""
+    """An iterable map that contains every key."""
 
     def __missing__(self, key: str) -> object:
         return _Sample("sample")
@@ -327,9 +325,9 @@ def _itself(self: object, *_: object) -> object:
 
 _OPERATIONS = ("getitem", "add", "radd", "sub", "rsub", "mul", "rmul", "truediv", "floordiv", "mod")
 _Sample = type("_Sample", (str,), {f"__{name}__": _itself for name in _OPERATIONS})
-"""A text that stands in for a number, a list or a map too."""
+"""A string that also acts as a number, a list or a map."""
 
 
 def after(init: str, script: str) -> str:
-    """The script behind an Init that is there already; a first line that names a shell is a remark there."""
+    """Append a script to an existing Init. The script's shebang then acts as a comment."""
     return f"{init}\n{script}" if init else script

@@ -1,6 +1,6 @@
-"""One account on a cloud, through libcloud: its calls in threads, a few at a time, their errors in our words.
+"""A cloud account: runs libcloud calls in a small thread pool and translates their errors.
 
-libcloud is imported when an account is opened: it is an extra, and takes a tenth of a second.
+libcloud is imported only when an account is opened, because it is optional and takes 0.1 s to load.
 """
 
 import asyncio
@@ -24,33 +24,33 @@ log = structlog.get_logger()
 T = TypeVar("T")
 
 CALLS_MAX = 8
-"""At once and account: clouds throttle an account as a whole, and more only brings that about."""
+"""Concurrent calls per account. More would only trigger the account's rate limit."""
 CALL_TIMEOUT_S = 300.0
-"""libcloud gives up a request after 60 s; creating a machine is several of them on some clouds."""
+"""A libcloud request times out after 60 s, and creating a machine can take several requests."""
 TRIES_MAX = 5
 PAUSE_S = 2.0
 PAUSE_MAX_S = 60.0
-"""Between tries that were throttled, doubled each time, or as long as the cloud says."""
+"""Back-off after a rate limit. It doubles with each retry, unless the cloud names a delay."""
 CHOICES_S = 3600.0
-"""Sizes and places change rarely."""
+"""Cache lifetime for sizes and locations, which rarely change."""
 TOLD_MAX = 20
 TEXT_CHARS_MAX = 1000
 
 _PREFIX = "SKEP_CLOUD_"
 _DEFAULTS: Mapping[str, Mapping[str, str]] = {"openstack": {"api_version": "2.2"}}
-"""libcloud takes OpenStack's API of 2011 unless it is told otherwise."""
+"""libcloud defaults to OpenStack's API of 2011."""
 
 _SECRET = re.compile("key|secret|password|token")
 SECRET_CHARS_MIN = 6
-"""What is shorter is no secret, and part of ordinary words."""
+"""Shorter values are not redacted, because they would match parts of ordinary words."""
 _THROTTLED = re.compile("RequestLimitExceeded|Throttling|TooManyRequests|rate[ _]?limit", re.IGNORECASE)
 _TRY_LATER = frozenset({408, 500, 502, 503, 504})
 
 
 def credentials(environ: Mapping[str, str], file: Path | None) -> dict[str, dict[str, str]]:
-    """Arguments of drivers by provider, from `SKEP_CLOUD_PROVIDER_ARGUMENT` and from a JSON file of the same shape.
+    """Read driver arguments by provider, from `SKEP_CLOUD_PROVIDER_ARGUMENT` variables and a JSON file.
 
-    RefusedError for a file that others can read; NotFoundError for one that can't be read, or for no account at all.
+    Raise RefusedError if others can access the file, and NotFoundError if it is unreadable or no account is set.
     """
     found = _of_file(file) if file else {}
     for name, value in environ.items():
@@ -79,7 +79,7 @@ def _of_file(file: Path) -> dict[str, dict[str, str]]:
 
 
 def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict[str, Account]":
-    """An account for each; NotFoundError where libcloud is not installed or does not know the provider."""
+    """Open an account per provider. Raise NotFoundError if libcloud is missing or a provider is unsupported."""
     libcloud = _libcloud()
     accounts = {}
     for provider, arguments in given.items():
@@ -91,7 +91,7 @@ def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict
 
 
 def _secrets(arguments: Mapping[str, str]) -> set[str]:
-    """Those of the arguments that errors must not tell."""
+    """Return the argument values to redact from errors."""
     return {text for name, text in arguments.items() if len(text) >= SECRET_CHARS_MIN and _SECRET.search(name)}
 
 
@@ -112,7 +112,7 @@ def _maker(libcloud: ModuleType, provider: str, arguments: Mapping[str, str]) ->
 
 
 class Account:
-    """Drivers are used by one thread at a time: libcloud's keep the state of a request in themselves."""
+    """A pool of libcloud drivers. Each serves one thread at a time, because drivers hold request state."""
 
     def __init__(
         self,
@@ -123,7 +123,7 @@ class Account:
         secrets: Collection[str] = (),
         timeout_s: float = CALL_TIMEOUT_S,
     ) -> None:
-        """make: opens a driver. secrets: what errors never tell. timeout_s: of a call and its wait."""
+        """`make` opens a driver. `secrets` are redacted from errors. `timeout_s` includes time in the queue."""
         self._timeout_s = timeout_s
         self.provider, self.dialect = provider, dialect
         self._make, self._clock, self._secrets = make, clock, secrets
@@ -134,7 +134,7 @@ class Account:
         self._choices: dict[str, tuple[float, Sequence[Any]]] = {}
 
     async def nodes(self) -> Sequence[Node]:
-        """All that are there, from a listing that began after the call; who asks meanwhile shares it."""
+        """Return all nodes from a listing that starts after this call. Concurrent callers share it."""
         if self._next is None:
             self._next = asyncio.create_task(self._list(), name=f"list {self.provider}")
         return await asyncio.shield(self._next)
@@ -147,7 +147,7 @@ class Account:
             )
 
     async def choice(self, kind: str, wanted: str, listed: Callable[[Driver], Sequence[Any]]) -> Any:
-        """The size or place of that ID or name; RejectedError names some that there are."""
+        """Find a size or location by ID or name. RejectedError lists valid choices."""
         until_s, choices = self._choices.get(kind, (0.0, ()))
         if self._clock.monotonic_s() >= until_s:
             choices = await self.call(f"list the {kind}s", lambda driver: list(listed(driver)))
@@ -160,7 +160,7 @@ class Account:
         raise RejectedError(f"{self.provider} has no {kind} {wanted}; it has {known}{more}")
 
     async def call(self, what: str, act: Callable[[Driver], T], init: str = "") -> T:
-        """What the act gives, tried again while the cloud throttles. `what` says in an error what was tried."""
+        """Run `act`, retrying on rate limits. `what` names the operation in errors."""
         pause_s = PAUSE_S
         for left in reversed(range(TRIES_MAX)):
             try:
@@ -170,9 +170,9 @@ class Account:
             except TimeoutError as error:
                 text = f"could not {what} on {self.provider}: no answer within {self._timeout_s:g} s"
                 raise UnavailableError(text) from error
-            except Exception as error:  # libcloud's drivers raise what they like
+            except Exception as error:  # libcloud's drivers raise arbitrary exceptions
                 if not (left and _is_throttled(error)):
-                    raise self._told(what, error, init) from None  # its own text may hold what ours hides
+                    raise self._told(what, error, init) from None  # the original error may contain secrets
                 wait_s = min(getattr(error, "retry_after", 0) or pause_s, PAUSE_MAX_S)
             log.info("rate-limited by the cloud; retrying", provider=self.provider, wait_s=wait_s)
             await self._clock.sleep(wait_s)
@@ -194,7 +194,7 @@ class Account:
             self._idle.append(driver)
 
     def _opened(self) -> Driver:
-        """RejectedError for arguments that the driver does not take: their values are not told."""
+        """Open a driver. Raise RejectedError, with secrets redacted, if it does not accept the arguments."""
         try:
             return self._make()
         except TypeError as error:
@@ -210,16 +210,16 @@ class Account:
         return UnavailableError(told) if away else RejectedError(told)
 
     def close(self) -> None:
-        """Begin no more calls; those under way end by themselves."""
+        """Cancel queued calls. Running calls finish on their own."""
         self._threads.shutdown(wait=False, cancel_futures=True)
 
 
 def _code(error: Exception) -> int:
-    """Of HTTP; 0 where there was none."""
+    """Return the error's HTTP status, or 0."""
     code = getattr(error, "http_code", None) or getattr(error, "code", None)
     return int(str(code)) if str(code).isdigit() else 0
 
 
 def _is_throttled(error: Exception) -> bool:
-    """The cloud did nothing because it was asked too much."""
+    """Whether the cloud rejected the call because of a rate limit."""
     return _code(error) == 429 or _THROTTLED.search(str(error)) is not None

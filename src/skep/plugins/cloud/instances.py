@@ -1,6 +1,6 @@
-"""Instance plugin `cloud`: machines of Amazon, Google, Azure, DigitalOcean and OpenStack, through apache-libcloud.
+"""Instance plugin `cloud`: machines on Amazon, Google, Azure, DigitalOcean and OpenStack, through apache-libcloud.
 
-A machine is known by its tags alone: there is no file, and no state, that a host could lose.
+Machines are identified by their tags alone, so there is no local state to lose.
 """
 
 import asyncio
@@ -26,22 +26,22 @@ from skep.ports import Clock
 from skep.specs.schema import Properties, RawProperties, read
 
 LOGICAL_ID_TAG, MACHINE_TAG = "LogicalID", "skep.machine"
-"""MACHINE_TAG is on every machine that this plugin made, with its name; nothing without it is ever touched."""
+"""MACHINE_TAG holds the name of each machine that this plugin created. Other machines are never touched."""
 
 LAG_S = 600.0
-"""For so long a listing may lack what was made, and hold what was removed: clouds answer before all of them knows."""
+"""How long a listing may lag behind a create or destroy. Clouds are eventually consistent."""
 LOOKS, LOOK_PAUSE_S = 4, 5.0
-"""How often, and how far apart, is looked for a machine whose creation was not answered."""
+"""Number and interval of checks for a machine whose create call got no response."""
 LISTED_WITHIN_S = 120.0
-"""The first machine of a place has to be listed by then. Clouds list a new machine within seconds."""
+"""Deadline for a location's first machine to be listed. This normally takes seconds."""
 UNLISTED_S = 3600.0
-"""No machine is made for so long in a place whose first machine was never listed."""
+"""How long a location is blocked after its first machine was never listed."""
 
 _Text = Annotated[str, StringConstraints(min_length=1)]
 
 
 class CloudProperties(Properties):
-    """What a machine is: in the cloud's own names or IDs. `options` are arguments of libcloud's driver."""
+    """Machine settings in the provider's names or IDs. `options` are arguments of libcloud's driver."""
 
     provider: _Text
     size: _Text
@@ -60,7 +60,7 @@ class _Wanted:
 
 @dataclass(frozen=True, slots=True)
 class _Machine:
-    """`tags` are those of the spec; `name` is what MACHINE_TAG says."""
+    """`tags` are the spec's tags. `name` is the value of MACHINE_TAG."""
 
     id: str
     name: str
@@ -71,7 +71,7 @@ class _Machine:
 
 @dataclass(frozen=True, slots=True)
 class _News:
-    """What this process did a moment ago; `machine` is None for what was removed."""
+    """A recent create or destroy that listings may not show yet. `machine` is None after a destroy."""
 
     until_s: float
     machine: _Machine | None
@@ -85,22 +85,22 @@ class CloudInstances:
     """Implements ports.InstancePlugin over one account for each provider."""
 
     def __init__(self, accounts: Mapping[str, Account], clock: Clock, *, lenient: bool = False) -> None:
-        """lenient: unknown properties are ignored, as over InfraKit's wire."""
+        """`lenient` ignores unknown properties, as InfraKit does."""
         self._accounts, self._clock, self._lenient = accounts, clock, lenient
         self._news: dict[str, _News] = {}
         self._making: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        """Of machines that somebody makes, or waits to make: one at a time asks for a name."""
+        """Locks that serialise create calls for the same machine name."""
         self._listable: set[_Place] = set()
-        """Places whose machines have been seen in a listing."""
+        """Locations whose machines have appeared in a listing."""
         self._unlisted: dict[_Place, tuple[float, str]] = {}
-        """Until when, and why, a place is refused."""
+        """Blocked locations, with expiry time and reason."""
         self._trying: dict[_Place, asyncio.Lock] = {}
 
     async def validate(self, properties: RawJson) -> None:
         self._wanted(properties)
 
     async def provision(self, spec: InstanceSpec) -> str:
-        """Returns when the cloud has taken it. What was asked for before is found by its tags, whoever asked."""
+        """Return once the cloud accepts the machine. A repeated request finds it by its tags, from any process."""
         wanted = self._wanted(spec.properties)
         account = self._accounts[wanted.properties.provider]
         name = _name(wanted.properties.name_prefix, spec.tags.get(REQUEST_TAG, ""))
@@ -109,12 +109,14 @@ class CloudInstances:
             return await self._found(account, name) or await self._make_listable(account, wanted, name, spec)
 
     async def _found(self, account: Account, name: str) -> str:
-        """The first of that name; empty for none. A cloud that made two leaves the other to the group."""
+        """Return the lowest ID with this name, or "". The group removes any duplicate."""
         return min((machine.id for machine in await self._machines(account) if machine.name == name), default="")
 
     async def _make_listable(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
-        """Make the first machine of a place alone, and more only once it was listed: one that no listing has would be
-        made again for ever, and never removed."""
+        """Create a machine. In a new location, others wait until the first appears in a listing.
+
+        A machine that is never listed would be recreated forever and never destroyed.
+        """
         place = account.provider, wanted.properties.location
         async with self._trying.setdefault(place, asyncio.Lock()):
             if place not in self._listable:
@@ -128,9 +130,9 @@ class CloudInstances:
         return await self._make(account, wanted, name, spec)
 
     async def _check_listed(self, account: Account, instance: str, place: _Place) -> None:
-        """RejectedError when no listing has the machine: then it is removed again.
+        """Destroy the machine and raise RejectedError if it never appears in a listing.
 
-        If listing or removal fails, the machine stays on the books, so that it is not made a second time.
+        If listing or destroying fails, the machine stays cached, so that it is not created twice.
         """
         news = self._news.get(instance)
         if news is None or news.machine is None:  # a listing has shown it
@@ -185,7 +187,7 @@ class CloudInstances:
         return machine.id
 
     async def _appeared(self, account: Account, name: str) -> str:
-        """Whether what was not answered was done, before it is called a failure; empty if it was not."""
+        """Poll for a machine whose create call got no response. Return its ID, or ""."""
         for _ in range(LOOKS):
             await self._clock.sleep(LOOK_PAUSE_S)
             if found := await self._found(account, name):
@@ -193,7 +195,7 @@ class CloudInstances:
         return ""
 
     async def destroy(self, instance: str) -> None:
-        """One that does not carry this plugin's tag is none of its machines."""
+        """Ignore machines without this plugin's tag."""
         account = self._accounts.get(instance.partition(":")[0])
         if account is None:
             return
@@ -204,13 +206,13 @@ class CloudInstances:
             self._news[instance] = _News(self._clock.monotonic_s() + LAG_S, None)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        """Of all accounts; UnavailableError when one does not answer: half a list would have the rest made anew."""
+        """List all accounts. Fail if any is unreachable, because a partial list would cause duplicates."""
         listings = await asyncio.gather(*(self._machines(account) for account in self._accounts.values()))
         found = [machine for listing in listings for machine in listing]
         return [_description(machine) for machine in found if tags.items() <= machine.tags.items()]
 
     async def _machines(self, account: Account) -> list[_Machine]:
-        """As listed, with what this process knows better. What the cloud has ended counts as removed by us."""
+        """Return the listing, corrected by recent changes. Machines that the cloud terminated count as destroyed."""
         nodes = await account.nodes()
         listed = {m.id: m for node in nodes if (m := _machine(account, node)) is not None}
         ended = {_id(account, node) for node in nodes if _is_ending(node)}
@@ -262,7 +264,7 @@ async def _looked_up(account: Account, properties: CloudProperties) -> tuple[Any
 
 
 def _image(account: Account, driver: Driver, image: str) -> Any:
-    """By its ID: listing all images takes minutes on some clouds. Azure's are read for what they consist of."""
+    """Refer to the image by ID, as listing images can take minutes. Azure needs the image's details."""
     if account.dialect.by_name:
         return image
     if account.provider == "azure_arm":
@@ -285,7 +287,7 @@ def _id(account: Account, node: Node) -> str:
 
 
 _LEAVING = frozenset({"shutting-down", "deleting", "deleted"})
-"""The clouds' own words. Google's TERMINATED is a stopped machine, which keeps its disk."""
+"""Provider states of a deleted machine. Google's TERMINATED means only stopped, with the disk kept."""
 _LIVES = {
     "running": Life.RUNNING,
     "normal": Life.RUNNING,
@@ -296,23 +298,23 @@ _LIVES = {
     "error": Life.DEAD,
     "unknown": Life.UNKNOWN,
 }
-"""libcloud's states; all others are on the way to one."""
+"""libcloud's states. All others are transitional."""
 
 
 def _machine(account: Account, node: Node) -> _Machine | None:
-    """None for what this plugin did not make, and for what is gone or about to be."""
+    """Return None for a foreign, terminating or terminated node."""
     tags = dict(account.dialect.tags(node))
     name = tags.pop(MACHINE_TAG, "")
     if not name or _is_ending(node):
         return None
     logical_id = tags.pop(LOGICAL_ID_TAG, None)
     if "Name" in tags and tags["Name"] == name:
-        del tags["Name"]  # Amazon's own word for what a machine is called
+        del tags["Name"]  # Amazon stores the machine's name in this tag
     return _Machine(_id(account, node), name, node, tags, logical_id)
 
 
 def _is_ending(node: Node) -> bool:
-    """Gone, or about to be."""
+    """Whether the node is terminating or terminated."""
     return _state(node) == "terminated" or str(node.extra.get("status", "")).lower() in _LEAVING
 
 
@@ -332,5 +334,5 @@ def _description(machine: _Machine) -> InstanceDescription:
 
 
 def _name(prefix: str, request: str) -> str:
-    """The same for the same request, or a new one."""
+    """Derive a stable name from the request, or a random name without one."""
     return f"{prefix}-{hashlib.sha256((request or uuid.uuid4().hex).encode()).hexdigest()[:16]}"

@@ -1,4 +1,8 @@
-"""Tags and user data for each cloud."""
+"""Translates tags and user data into the `ex_…` arguments of each libcloud driver, and reads tags back.
+
+Some clouds forbid upper case, dots and `=` in labels, but InfraKit's tags contain them. On these clouds, all tags are
+packed losslessly into dedicated labels. Each also gets a simplified label for people (infrakit-compat.md 7, 22).
+"""
 
 import base64
 import binascii
@@ -10,15 +14,11 @@ from typing import Any, Protocol
 
 import msgspec
 
-# --- Tags on clouds whose own are poorer than InfraKit's: `infrakit.config_sha=eZj4wR53…8C8I=` has upper case, a dot
-# and an equals sign, which labels may not have (infrakit-compat.md 7, 22).
-#
-# All tags together are packed into labels of their own, from which they are read back as they were; beside them each is
-# written as far as the cloud takes it, for people to look at.
+# --- Packed tags
 
 PREFIX = "skep-tags-"
 CHUNK_CHARS = 60
-"""Values of labels have at most 63 characters on the clouds that forbid the most."""
+"""The strictest clouds limit label values to 63 characters."""
 
 _FORBIDDEN = re.compile(r"[^a-z0-9_-]")
 
@@ -32,7 +32,7 @@ def packed(tags: Mapping[str, str]) -> dict[str, str]:
 
 
 def unpacked(labels: Mapping[str, str]) -> dict[str, str]:
-    """The tags as they were; none where these labels hold none, or no longer all of them."""
+    """Decode packed tags. Return no tags if the labels are missing or incomplete."""
     code = "".join(labels[name] for name in sorted(labels) if name.startswith(PREFIX)).upper()
     try:
         text = base64.b32decode(code + "=" * (-len(code) % 8))
@@ -42,32 +42,29 @@ def unpacked(labels: Mapping[str, str]) -> dict[str, str]:
 
 
 def readable(tags: Mapping[str, str]) -> dict[str, str]:
-    """Each tag as a label, what a label may not have replaced by a dash; not to be read back."""
+    """Convert tags to labels for display only. Forbidden characters become dashes."""
     labels = {_plain(name): _plain(value) for name, value in tags.items()}
     return {name: value for name, value in labels.items() if name and not name.startswith(PREFIX)}
 
 
 def _plain(text: str) -> str:
-    """Starts with a letter or is empty, as names of labels have to."""
+    """Sanitise a label. The result is empty or starts with a letter, as label names must."""
     return _FORBIDDEN.sub("-", text.lower()).lstrip("0123456789_-")[:63].rstrip("_-")
 
 
 def labelled(tags: Mapping[str, str]) -> dict[str, str]:
-    """Both, as one set of labels."""
+    """Return the readable and the packed labels together."""
     return readable(tags) | packed(tags)
 
 
-# --- How clouds take tags and user data through libcloud, and give tags back: one row for each cloud.
-#
-# libcloud makes machines everywhere by one call, and leaves what belongs to one cloud to `ex_…` arguments of its
-# driver.
+# --- Provider dialects
 
 Options = dict[str, Any]
 """Arguments of a driver's create_node."""
 
 
 class Node(Protocol):
-    """A machine as libcloud tells of it; `extra` is the cloud's own."""
+    """A libcloud node. `extra` is provider-specific."""
 
     id: Any
     name: str
@@ -77,7 +74,7 @@ class Node(Protocol):
 
 
 class Driver(Protocol):
-    """What is used of libcloud's NodeDriver."""
+    """The subset of libcloud's NodeDriver that skep uses."""
 
     def list_nodes(self, **options: Any) -> Sequence[Node]: ...
     def list_sizes(self) -> Sequence[Any]: ...
@@ -88,7 +85,7 @@ class Driver(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What a machine is given: its tags, its user data (empty for none), and a token that is the same when repeated."""
+    """A new machine's tags, user data (may be empty) and idempotency token."""
 
     tags: Mapping[str, str]
     init: str
@@ -97,11 +94,11 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Dialect:
-    """`options` puts a request into arguments; `tags` reads them from a node.
+    """A provider's conventions. `options` turns a request into arguments, and `tags` reads a node's tags.
 
-    by_name: sizes, images and locations are arguments as they are written, not things to be looked up.
-    objects: arguments that hold things, of which the driver takes ID or name.
-    everywhere: arguments of a listing that has the machines of all places that `create_node` can reach.
+    by_name: sizes, images and locations are passed as written, without a lookup.
+    objects: arguments that the driver expects as objects with an ID or name.
+    everywhere: arguments for listing machines in all locations that `create_node` can reach.
     """
 
     options: Callable[[Request], Options]
@@ -130,7 +127,7 @@ def _google(request: Request) -> Options:
 
 
 def _digitalocean(request: Request) -> Options:
-    """Tags are words there, in which a colon is allowed."""
+    """DigitalOcean's tags are single words, which may contain a colon."""
     tags = [f"{name}:{value}" for name, value in labelled(request.tags).items()]
     return {"ex_create_attr": {"tags": tags}, "ex_user_data": request.init}
 
@@ -155,11 +152,11 @@ DIALECTS: Mapping[str, Dialect] = {
     "gce": Dialect(_google, _packed, by_name=True, everywhere={"ex_zone": "all"}),
     "openstack": Dialect(_openstack, _extra("metadata"), objects=frozenset({"networks", "ex_security_groups"})),
 }
-"""By libcloud's name of the provider. The others keep no tags that libcloud can set, so nobody would know a machine."""
+"""By libcloud provider name. libcloud cannot set tags on other providers, so skep could not find its machines."""
 
 
 def merged(given: Mapping[str, Any], own: Options, objects: frozenset[str]) -> Options:
-    """The user's arguments with ours, which win; maps and lists are joined."""
+    """Merge the user's arguments with skep's. Maps, lists and strings are joined; otherwise skep's value wins."""
     wrapped = {name: _object(value) if name in objects else value for name, value in given.items()}
     return wrapped | {name: _joined(wrapped.get(name), value) for name, value in own.items()}
 

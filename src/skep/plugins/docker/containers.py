@@ -1,4 +1,4 @@
-"""Container of a machine: body, start script."""
+"""Creates and starts the containers of `docker` machines, and connects to their engines."""
 
 import asyncio
 import socket
@@ -14,10 +14,10 @@ from skep.plugins.docker.machine import CONTROLLER_LABEL, HOME_TAG, RECORD_LABEL
 from skep.plugins.flavors.swarm_nodes import ASSOCIATION
 from skep.ports import Clock, Engine, Engines
 
-# --- What a machine runs as its only command: the engine, its Init once, and nothing that outlives the engine.
+# --- Entrypoint script
 
 FOLDER = "/skep"
-"""Where the machine's private folder of the host is seen inside it."""
+"""Mount point of the machine's private folder."""
 
 SCRIPT = r"""
 set -u
@@ -110,14 +110,20 @@ while kill -0 $engine 2>/dev/null; do
     wait $engine
 done
 """.strip()
-"""Files in the folder: `e.sock` the engine, `init` what shall be run (written by the host, gone afterwards), `done`
-when the machine has been initialised and its engine answers, `failed` the exit code and the last line, `init.log`.
+"""Starts the engine, runs Init once, and exits with the engine.
 
-Init runs again only if it failed or the machine stopped in the middle of it; the marker lies beside the engine's data,
-so it has their life. Output is kept without join tokens (semantics.md N22)."""
+Files in the folder:
+- `e.sock`: the engine's socket.
+- `init`: the script, written by the host and removed after it runs.
+- `done`: Init has succeeded and the engine responds.
+- `failed`: Init's exit code and last line.
+- `init.log`: Init's output without join tokens (semantics.md N22).
+
+Init reruns only if it failed or was interrupted. Its marker is stored with the engine's data and lasts as long.
+"""
 
 
-# --- The Engine API's request for a machine's container, in its two forms: pure, held by golden files.
+# --- Create request, checked against golden files
 
 CAPABILITIES = (
     "SYS_ADMIN",
@@ -135,23 +141,25 @@ CAPABILITIES = (
     "NET_BROADCAST",
     "LEASE",
 )
-"""What a nested engine needs, on hosts that refuse `privileged` because they lack one that it would give."""
+"""Capabilities for a nested engine, on hosts that lack some other capability and so refuse `privileged`."""
 
 STOP_GRACE_S = 15
 """The nested engine gives its own containers 10 s."""
 
 
 QUICK_DNS = ("timeout:1", "attempts:2")
-"""Where no name server answers (sites without internet), a machine's engine has asked for a registry after 4 s instead
-of 20, of each service and before each task. Images that the machine holds run then."""
+"""Without a name server, a registry lookup fails after 4 s instead of 20 s, and the local image is used.
+
+The engine does this lookup for each service and before each task.
+"""
 
 
 def container_body(
     machine: Machine, controller: str, folder: str, cgroup_version: str, *, privileged: bool
 ) -> JsonObject:
-    """`folder` is the machine's private folder on the host.
+    """Build the create request. `folder` is the machine's private folder on the host.
 
-    cgroup v1: the host's tree is shown, and the script names the machine's place in it; v2: a namespace of its own.
+    With cgroup v1, the host's tree is mounted and the script picks the parent. With v2, the namespace is private.
     """
     host = _host_config(machine, folder, cgroup_version)
     return {
@@ -205,16 +213,12 @@ def _mounts(machine: Machine, folder: str, *, shared_cgroups: bool) -> list[Json
     return mounts
 
 
-# --- The ways to the engines of machines: the socket in a machine's private folder, and where that is lost, through the
-# host's engine.
-#
-# A running machine keeps the folder that it was started with. Where the state directory was removed, or replaced by a
-# copy, the folder of that name is another one, and stays so until the machine is started again.
+# --- Engine endpoints
 
 log = structlog.get_logger()
 
 ASK_AGAIN_S = 5.0
-"""How often it is tried to reach a machine that has no socket: it may be starting, or its engine hang."""
+"""Retry interval for a machine without a socket. Its engine may be starting or hung."""
 
 SOCKET_POLL_S = 0.1
 
@@ -222,18 +226,22 @@ _SWARM_TAG = "swarm-id"
 
 
 class Ways:
-    """Looked at with each listing, and known until the next."""
+    """Tracks how to reach each machine's engine. Refreshed with each listing.
+
+    The normal endpoint is the socket in the machine's folder. If the state directory is removed or replaced by a copy,
+    a running machine keeps the old mount. Until it restarts, it is *detached* and reached through the host's engine.
+    """
 
     def __init__(self, engine: Engine, engines: Engines, state_dir: Path, clock: Clock) -> None:
         self._engine, self._engines, self._state_dir, self._clock = engine, engines, state_dir, clock
         self._sockets: dict[str, tuple[int, int]] = {}
-        """Sockets that were answered on, by machine."""
+        """Stamps of the sockets that accepted a connection, by machine."""
         self._detached: dict[str, str] = {}
-        """Containers of machines whose folder is not the one that is there."""
+        """Container IDs of detached machines."""
         self._asked: dict[str, float] = {}
 
     def is_detached(self, machine: str, container: Container | None) -> bool:
-        """Whether the machine runs, and its folder of now is not the one that it has."""
+        """Whether the machine runs with a folder that was removed or replaced."""
         return container is not None and container.state == "running" and self._detached.get(machine) == container.id
 
     def url(self, machine: str) -> str:
@@ -247,7 +255,7 @@ class Ways:
         return self._engines.engine(self.url(machine))
 
     async def look(self, containers: Mapping[str, Container], booting: Iterable[str]) -> None:
-        """Find out about the machines that run and have no socket where it should be."""
+        """Probe the running machines whose socket is missing."""
         running = {name: one for name, one in containers.items() if one.state == "running" and name not in booting}
         for name in set(self._detached) - running.keys():
             del self._detached[name]
@@ -264,7 +272,7 @@ class Ways:
         return True
 
     def _has_socket(self, machine: str) -> bool:
-        """Whether somebody listens on the socket in the folder; a copy of a socket has nobody."""
+        """Whether the folder's socket has a listener. A copied socket file has none."""
         path = Folder.of(self._state_dir, machine).socket
         try:
             status = path.lstat()
@@ -279,8 +287,7 @@ class Ways:
         return True
 
     async def _reach(self, machine: str, container: Container) -> None:
-        """An engine opens all its sockets before it answers on any: one that answers here and has none there is
-        detached."""
+        """Mark the machine detached if it responds only through exec. Engines open all sockets before responding."""
         engine = self._engines.engine(f"exec://{machine}/{self._engine.endpoint}")
         asked = asyncio.create_task(engine.info())
         try:
@@ -302,8 +309,7 @@ class Ways:
 
 
 def _remember(folder: Folder, info: EngineInfo) -> None:
-    """The folder has to be there when the machine is started again. The tags that the machine got when it joined were
-    lost with it; its engine has them."""
+    """Recreate the folder for the next start, and restore the lost Swarm tags from the machine's engine."""
     folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
     told = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), _SWARM_TAG: info.cluster_id}
     known = folder.tags()
@@ -317,27 +323,27 @@ def _listens(path: Path) -> bool:
         probe.setblocking(False)
         try:
             probe.connect(str(path))
-        except BlockingIOError:  # it has more to do than it can take
+        except BlockingIOError:  # the listener's backlog is full
             return True
         except OSError:
             return False
         return True
 
 
-# --- Making and starting the containers of machines: privileged where the engine lets us, else with what it takes.
+# --- Containers
 
 BOOT_TIMEOUT_S = 60.0
-"""A nested engine answers after 1 to 2 s; with ten of them on two cores after some 15."""
+"""A nested engine responds after 1 to 2 s, or about 15 s when ten start on two cores."""
 POLL_S = 0.05
 LOOK_S = 0.5
-"""How often it is asked whether a machine that starts still runs: rarely, the host's engine is busy then."""
+"""How often to check that a starting machine still runs. Kept low, because the host's engine is busy then."""
 LOG_LINES = 5
 
 _PRIVILEGE_REFUSED = ("apply caps", "rivileged", "operation not permitted")
 
 
 class Containers:
-    """The containers of one controller's machines on the host's engine."""
+    """One controller's machine containers. They are privileged if the engine allows it, or else get CAPABILITIES."""
 
     def __init__(
         self, engine: Engine, engines: Engines, controller: str, state_dir: Path, clock: Clock, ways: Ways
@@ -353,7 +359,7 @@ class Containers:
         self._finding_out = asyncio.Lock()
 
     async def all(self) -> dict[str, Container]:
-        """By machine; those without a record (workloads of the same controller) are not machines."""
+        """Return the containers by machine name. Workload containers have no record and are excluded."""
         containers = await self._engine.containers({CONTROLLER_LABEL: self._controller, RECORD_LABEL: ""})
         machines = ((machine_of(container.labels), container) for container in containers)
         return {machine.name: container for machine, container in machines if machine}
@@ -362,9 +368,9 @@ class Containers:
         return (await self.all()).get(name)
 
     async def run(self, machine: Machine) -> None:
-        """Make the container where it is not there, start it where it does not run, and wait for its engine.
+        """Create and start the container as needed, then wait for its engine.
 
-        ConflictError when another container has the address.
+        Raise ConflictError if another container has the address.
         """
         folder = Folder.of(self._state_dir, machine.name)
         existing = await self.find(machine.name)
@@ -376,15 +382,17 @@ class Containers:
         await self.await_engine(machine.name, folder)
 
     async def _start(self, machine: Machine, folder: Folder, existing: Container | None) -> None:
-        """One that never started is made anew: it may be of the kind that the engine refuses to start. So is one whose
-        folder is in another state directory: its disk stays."""
+        """Start the container, or recreate it on the same volume.
+
+        It is recreated if it never started, as the engine may refuse its privileges, or if the state directory changed.
+        """
         is_at_home = machine.tags.get(HOME_TAG, str(self._state_dir)) == str(self._state_dir)
         if existing is not None and existing.state != "created" and is_at_home:
             await self._engine.start_container(machine.name)
             return
         if existing is not None:
             await self._engine.remove_container(machine.name)
-        async with self._finding_out:  # so that machines that boot side by side find out once
+        async with self._finding_out:  # concurrent boots probe only once
             if self._privileged is None:
                 self._privileged = await self._tried_privileged(machine, folder)
         await self._create(machine, folder, privileged=self._privileged)
@@ -407,11 +415,11 @@ class Containers:
             await self._engine.create_container(machine.name, body)
         except ConflictError:
             if await self.find(machine.name) is None:
-                raise  # the name belongs to somebody else, who keeps it (semantics.md W25)
+                raise  # leave a foreign container of this name alone (semantics.md W25)
         await self._engine.start_container(machine.name)
 
     async def await_engine(self, name: str, folder: Folder) -> None:
-        """Until the machine's engine answers; RejectedError when the machine ends first, UnavailableError in time."""
+        """Wait for the machine's engine. Raise RejectedError if the machine exits, or UnavailableError on timeout."""
         inner = self._engines.engine(f"unix://{folder.socket}")
         end_s = self._clock.monotonic_s() + BOOT_TIMEOUT_S
         look_s = self._clock.monotonic_s() + LOOK_S

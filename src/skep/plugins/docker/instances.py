@@ -1,4 +1,4 @@
-"""Instance plugin `docker`."""
+"""Instance plugin `docker`: creates machines as containers that run a Docker Engine, and finds them by label."""
 
 import asyncio
 import shutil
@@ -31,52 +31,54 @@ from skep.plugins.docker.machine import (
 from skep.plugins.docker.networks import ROUTES_FILE, Networks, Route, as_address, check_address, clash, read_routes
 from skep.ports import Clock, Engine, Engines
 
-# --- Images of the host's engine that machines hold too.
+# --- Copying images from the host to machines
 
 
 def tagged(image: str) -> str:
-    """The reference with its tag, as engines list it."""
+    """Add `:latest` to a reference without a tag, as engines do."""
     return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
 
 
 def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[str, str]) -> list[str]:
-    """Those that the host has and the machine lacks, or has in another build."""
+    """Return the host's images that are missing or different on the machine."""
     names = {image: tagged(image) for image in wanted}
     return [image for image, name in names.items() if name in host and machine.get(name) != host[name]]
 
 
 def check_held(images: Sequence[str], host: Mapping[str, str]) -> None:
-    """RejectedError names what the host's engine lacks."""
+    """Raise RejectedError if the host's engine lacks any of the images."""
     if missing := [image for image in images if tagged(image) not in host]:
         raise RejectedError(f"this host's engine has no image {', '.join(missing)}: pull or build it there first")
 
 
 async def copy_images(source: Engine, target: Engine, images: Sequence[str]) -> None:
-    """Stream images from one engine to another, for as long as something moves."""
+    """Stream images from one engine to another. Only an idle transfer times out."""
     await target.load_images(source.save_images([tagged(image) for image in images]))
 
 
-# --- The instance plugin `docker`: machines as containers that run a Docker Engine, found again from labels alone.
+# --- Plugin
 
 INIT_WAIT_S = 60.0
-"""How long provision waits for Init, so that it ends when the machine serves: a join takes under 1 s."""
+"""How long provision waits for Init, so that it returns a working machine. A join takes under 1 s."""
 ADDRESS_ATTEMPTS = 5
-"""An address can be taken by a container that is not ours between looking and starting."""
+"""Another container can take an address between the check and the start."""
 RECONNECT_S = 1.0
 LISTED_S = 0.3
-"""Docker Engine 20.10 tells of a container's end some milliseconds before its listing does: whoever looked at once saw
-it run, and again only at the next resync."""
+"""Delay before forwarding an event. Docker Engine 20.10 reports an exit a few milliseconds before its list shows it.
+
+Without the delay, the exit would be missed until the next resync.
+"""
 EVENTS: Mapping[str, Sequence[str]] = {
     "type": ["container"],
     "event": ["start", "die", "destroy", "pause", "unpause"],
 }
 LISTED_LATE = frozenset({"die", "pause", "unpause"})
 LOST_POLL_S = 1.0
-"""How often a machine whose Init runs is looked for: one that was removed meanwhile is not waited for."""
+"""How often to check that a machine still exists while its Init runs."""
 
 
 def host_routes() -> Sequence[Route]:
-    """Those of this host as they are now."""
+    """Read this host's current routes."""
     return read_routes(Path(ROUTES_FILE).read_text())
 
 
@@ -95,10 +97,10 @@ class DockerInstances:
         *,
         lenient: bool = False,
     ) -> None:
-        """engine: this host's own. node_image: gives the name of an image that it has, making it if need be.
+        """`engine` is the host's engine. `node_image` returns the default machine image, building it if needed.
 
-        state_dir: machines' private folders are under `m` in it. routes: those of the host, to be kept clear of.
-        lenient: unknown properties are ignored, as over InfraKit's wire.
+        Machine folders are in `state_dir`/m. Subnets must not overlap the host's `routes`. `lenient` ignores unknown
+        properties, as InfraKit does.
         """
         self._lenient = lenient
         self._engine = engine
@@ -145,17 +147,17 @@ class DockerInstances:
         return name
 
     async def _revive(self, machine: Machine) -> None:
-        """Make what is missing of a machine that is remembered, and start it."""
+        """Recreate the missing parts of a recorded machine, and start it."""
         async with self._networks.lock:
             await self._networks.ensure(WantedNetwork(machine.network, IPv4Network(machine.subnet)))
         await self._containers.run(machine)
         if machine.name not in await self._machines():
-            # The engine made an empty volume in its place, by which nobody would know the machine.
+            # The engine created an empty volume instead, without the labels that identify the machine.
             await self._forget(machine)
             raise NotFoundError(f"the disk of machine {machine.name} was removed while it was being started")
 
     async def _make(self, name: str, spec: InstanceSpec) -> None:
-        """An address that turns out to be taken is given up for the next, unless the logical ID is the address."""
+        """Create a machine. If its address is taken, try the next, unless the logical ID fixes the address."""
         tried: set[str] = set()
         while True:
             machine = await self._remember(name, spec, tried)
@@ -171,7 +173,7 @@ class DockerInstances:
                 return
 
     async def _remember(self, name: str, spec: InstanceSpec, tried: set[str]) -> Machine:
-        """Write the machine down on a new volume, before anything else of it is made."""
+        """Record the machine in the labels of a new volume, before its container and folder exist."""
         await self._clear_folders()
         wanted = self._wanted(spec.properties)
         image = wanted.image or await self._node_image()
@@ -197,9 +199,9 @@ class DockerInstances:
         return machine
 
     async def _clear_folders(self) -> None:
-        """Of machines that were removed with their disks by others than us.
+        """Remove the folders of machines whose volumes were removed outside skep.
 
-        Folders are listed first: a machine is remembered before it has one, so none that is being made is taken.
+        Folders are listed first. A machine is recorded before it gets a folder, so new machines are safe.
         """
         folders = Folder.all(self._state_dir)
         kept = {self._folder(name) for name in await self._machines()}
@@ -207,12 +209,12 @@ class DockerInstances:
             folder.remove()
 
     async def other_homes(self) -> tuple[str, ...]:
-        """State directories other than ours to which machines of this controller's name belong."""
+        """Return the other state directories that own machines under this controller name."""
         homes = {machine.tags.get(HOME_TAG, "") for machine in (await self._machines()).values()}
         return tuple(sorted(homes - {"", str(self._state_dir)}))
 
     async def _machines(self) -> dict[str, Machine]:
-        """All that are remembered, by name."""
+        """Return all recorded machines by name."""
         volumes = await self._engine.volumes({CONTROLLER_LABEL: self._controller, RECORD_LABEL: ""})
         records = [machine_of(volume.labels) for volume in volumes]
         return {machine.name: machine for machine in records if machine}
@@ -229,7 +231,7 @@ class DockerInstances:
         return name
 
     async def _await_init(self, name: str, folder: Folder) -> None:
-        """Until Init has ended, for a while; RejectedError when it failed: it runs again at the next provision."""
+        """Wait up to INIT_WAIT_S for Init. Raise RejectedError if it fails; the next provision reruns it."""
         deadline_s = self._clock.monotonic_s() + INIT_WAIT_S
         look_s = self._clock.monotonic_s() + LOST_POLL_S
         while self._clock.monotonic_s() < deadline_s:
@@ -246,7 +248,7 @@ class DockerInstances:
             await self._clock.sleep(POLL_S)
 
     async def start(self, instance: str) -> None:
-        """A machine whose container was removed is made again from what its volume tells."""
+        """Start a machine. A removed container is recreated from the record on the volume."""
         machine = (await self._machines()).get(instance)
         if machine is None:
             raise NotFoundError(f"could not start machine {instance}: neither the machine nor its disk exists")
@@ -257,9 +259,9 @@ class DockerInstances:
             await self._forget(machine)
 
     async def _forget(self, machine: Machine) -> None:
-        """Remove the machine, its network with the last machine that is on it, and its disk.
+        """Remove the machine, its network if now unused, and its volume.
 
-        The disk is last: it is what the machine is known by, so that the next finishes what was cut off.
+        The volume holds the record and goes last, so that an interrupted removal can be resumed.
         """
         self._scripts.pop(machine.name, None)
         if await self._containers.find(machine.name):
@@ -270,9 +272,9 @@ class DockerInstances:
             await self._engine.remove_volume(machine.name)
 
     async def remove_everything(self) -> tuple[str, ...]:
-        """Containers, volumes and networks that carry our label, workloads on this engine too, and all folders.
+        """Remove all machine folders and everything with this controller's label, including workloads on this engine.
 
-        Says what it removed: `container NAME`, `volume NAME`, `network NAME`.
+        Return `container NAME`, `volume NAME` or `network NAME` for each removal.
         """
         ours = {CONTROLLER_LABEL: self._controller}
         containers, volumes = await self._engine.containers(ours), await self._engine.volumes(ours)
@@ -296,7 +298,7 @@ class DockerInstances:
     def _description(self, machine: Machine, container: Container | None) -> InstanceDescription:
         folder = self._folder(machine.name)
         state = container.state if container else ""
-        # Of a machine whose folder is lost nobody can tell whether its Init was done: it serves, or its flavor says no.
+        # Without the folder, the result of Init is unknown. Assume success and let the flavor judge the health.
         done = folder.is_done or self._ways.is_detached(machine.name, container)
         life = life_of(state, booting=machine.name in self._booting, done=done)
         return InstanceDescription(
@@ -330,7 +332,7 @@ class DockerInstances:
         inner = self._ways.inner(instance)
         await copy_images(self._engine, inner, images)
         held = await inner.image_ids()
-        # Two kinds of image store give one image two IDs: what was loaded counts as the same from here on.
+        # Different image stores give one image different IDs. Remember the pair as equal.
         self._loaded.update({(instance, image): _ids(image, host, held) for image in images})
 
     async def changes(self) -> AsyncIterator[str]:
@@ -346,7 +348,7 @@ class DockerInstances:
 
 
 def life_of(state: str, *, booting: bool, done: bool) -> Life:
-    """A machine's life from its container's state (empty: there is none), and from what this process does with it."""
+    """Map a container's state (empty if it is missing) and the boot progress to a machine's life."""
     if state == "running":
         return Life.RUNNING if done else Life.PENDING
     if booting or state in ("paused", "restarting", "removing"):

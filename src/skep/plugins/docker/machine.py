@@ -1,4 +1,4 @@
-"""A machine's record, folder, properties."""
+"""The record, private folder and properties of a `docker` machine. File access blocks briefly."""
 
 import contextlib
 import hashlib
@@ -23,7 +23,7 @@ from skep.specs.go_json import GoDecodeError, fields
 from skep.specs.redaction import redacted
 from skep.specs.schema import Properties, read
 
-# --- What the plugin keeps of a machine: names made from its request, and the record on its volume.
+# --- Names, and the record on the volume
 
 CONTROLLER_LABEL = "skep.controller"
 LOGICAL_ID_LABEL = "skep.logical-id"
@@ -32,14 +32,14 @@ GROUP_TAG = "infrakit.group"
 REQUEST_TAG = "skep.request"
 
 SHORT_DIGITS = 12
-"""48 bits of a hash: machines of one controller never meet in them."""
+"""48 bits of a hash, enough to avoid collisions within one controller."""
 HOSTNAME_MAX = 63
 HOME_TAG = "skep.state-dir"
-"""Which state directory a machine's private folder is in, and whose server therefore keeps it."""
+"""The state directory that holds the machine's folder. It identifies the owning server."""
 
 
 class Machine(msgspec.Struct, frozen=True):
-    """All that it takes to make the machine's container again. `memory` in bytes and `cpus` in cores; 0 is no limit."""
+    """The data needed to recreate a machine's container. `memory` is in bytes, `cpus` in cores; 0 is no limit."""
 
     name: str
     hostname: str
@@ -53,14 +53,14 @@ class Machine(msgspec.Struct, frozen=True):
     tags: dict[str, str] = {}
 
     def labels(self, controller: str) -> dict[str, str]:
-        """The same for its container and its volume: everything of ours is found by them."""
+        """Return the labels that identify the machine's container and volume."""
         logical = {} if self.logical_id is None else {LOGICAL_ID_LABEL: self.logical_id}
         own = {CONTROLLER_LABEL: controller, RECORD_LABEL: msgspec.json.encode(self).decode()}
         return self.tags | logical | own
 
 
 def machine_of(labels: Mapping[str, str]) -> Machine | None:
-    """The machine whose labels these are; None for what is none. BugError for a record that can't be read."""
+    """Decode the machine record in the labels, if there is one. Raise BugError if it is corrupt."""
     record = labels.get(RECORD_LABEL)
     if record is None:
         return None
@@ -71,7 +71,7 @@ def machine_of(labels: Mapping[str, str]) -> Machine | None:
 
 
 def short_of(request: str) -> str:
-    """The digits of a request that names, folders and hostnames are made of."""
+    """Return the request's short hash, used in names, folders and hostnames."""
     return hashlib.sha256(request.encode()).hexdigest()[:SHORT_DIGITS]
 
 
@@ -81,7 +81,7 @@ def name_of(controller: str, request: str) -> str:
 
 
 def hostname_of(spec: InstanceSpec, name: str, *, logical_is_address: bool) -> str:
-    """The logical ID where it is a name, else `GROUP-XXXXXX` of the machine's own digits."""
+    """Return the logical ID if it is a name, or else `GROUP-XXXXXX` with the machine's hash."""
     digits = name[-SHORT_DIGITS:][:6]
     base = spec.logical_id if spec.logical_id and not logical_is_address else ""
     text = base or f"{spec.tags.get(GROUP_TAG, 'machine')}-{digits}"
@@ -89,7 +89,7 @@ def hostname_of(spec: InstanceSpec, name: str, *, logical_is_address: bool) -> s
     return cleaned[:HOSTNAME_MAX].strip("-") or f"machine-{digits}"
 
 
-# --- A machine's private folder on this host, and the tags that came after it was made. Blocking, and short.
+# --- Private folder
 
 log = structlog.get_logger()
 
@@ -99,18 +99,18 @@ SOCKET_PATH_MAX = 107
 TAGS_SUFFIX = ".tags.json"
 
 _OURS = re.compile(rf"\.?([0-9a-f]{{{SHORT_DIGITS}}})({re.escape(TAGS_SUFFIX)}(\.new)?)?")
-"""What a machine leaves in STATE/m: its folder, its tags, and the draft of those where a process was killed."""
+"""A machine's entries in STATE/m: its folder, its tags file, and a temporary file left by a crash."""
 
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """STATE/m/<digits>, mounted into the machine; its tags lie beside it, where the machine can't reach them."""
+    """STATE/m/<digits>, mounted into the machine. The tags file is next to it, out of the machine's reach."""
 
     path: Path
 
     @classmethod
     def of(cls, state_dir: Path, machine: str) -> "Folder":
-        """RejectedError where the engine's socket would have too long a path."""
+        """Raise RejectedError if the socket's path would be too long."""
         folder = cls(state_dir / "m" / machine[-SHORT_DIGITS:])
         if len(os.fsencode(folder.socket)) > SOCKET_PATH_MAX:
             raise RejectedError(
@@ -120,7 +120,7 @@ class Folder:
 
     @classmethod
     def all(cls, state_dir: Path) -> "set[Folder]":
-        """Those that there are, and those of which only the tags, or a draft of them, are left."""
+        """Return all folders, including removed folders that left a tags file behind."""
         place = state_dir / "m"
         found = [_OURS.fullmatch(path.name) for path in place.iterdir()] if place.is_dir() else []
         return {cls(place / ours[1]) for ours in found if ours}
@@ -135,9 +135,9 @@ class Folder:
         return (self.path / "done").exists()
 
     def failure(self, script: str | None) -> str:
-        """What a failed Init said, in words and without the secrets of its script; empty when none failed.
+        """Return the redacted error of a failed Init, or "".
 
-        Without the script, only the exit code and the file with the whole output are named.
+        Without the script its secrets are unknown, so only the exit code and the log file are named.
         """
         with contextlib.suppress(OSError):
             code, _, line = (self.path / "failed").read_text(errors="replace").partition("\n")
@@ -147,14 +147,14 @@ class Folder:
         return ""
 
     def make(self) -> None:
-        """0700, and nothing left in it of an earlier run of the machine."""
+        """Create the folder with mode 0700, and clear the files of an earlier run."""
         self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         self.path.mkdir(exist_ok=True, mode=0o700)
         for name in ("done", "failed", "e.sock"):
             (self.path / name).unlink(missing_ok=True)
 
     def write_init(self, script: str) -> None:
-        """Seen whole or not at all; 0600, since it may hold a join token."""
+        """Write the script atomically. The mode is 0600, because it may contain a join token."""
         (self.path / "failed").unlink(missing_ok=True)
         _write(self.path / "init", script.encode())
 
@@ -169,14 +169,14 @@ class Folder:
         _write(self._tags_file, msgspec.json.encode(dict(tags)))
 
     def tags(self) -> Mapping[str, str]:
-        """Those that came after the machine was made; none where the file is gone, or broken: then it goes too."""
+        """Return the tags added after creation. A corrupt file is removed and counts as empty."""
         try:
             return msgspec.json.decode(self._tags_file.read_bytes(), type=dict[str, str])
         except FileNotFoundError:
             return {}
         except ValueError as error:
             log.warning("discarding the corrupt tags file of a machine", file=str(self._tags_file), error=str(error))
-            with contextlib.suppress(OSError):  # removed, so that it is told once
+            with contextlib.suppress(OSError):  # remove it to warn only once
                 self._tags_file.unlink()
             return {}
 
@@ -202,10 +202,10 @@ def _write(path: Path, data: bytes) -> None:
             os.fsync(descriptor)  # or a power failure leaves an empty file under the new name
         fresh.replace(path)
     finally:
-        fresh.unlink(missing_ok=True)  # where the disk is full
+        fresh.unlink(missing_ok=True)  # left behind on a full disk
 
 
-# --- What an instance of the plugin `docker` may be told.
+# --- Properties
 
 MEMORY_MIN_BYTES = 128 * 1024**2
 """The machine's own engine and containerd take some 100 MiB."""
@@ -230,14 +230,14 @@ def _memory(size: int) -> int:
 
 
 class _Network(Properties):
-    """The Docker network that machines are on: made where it is not there. Without a subnet, a free one is taken."""
+    """The machines' Docker network, created if missing. The default subnet is a free one."""
 
     name: Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$")] | None = None
     subnet: Annotated[str, AfterValidator(_subnet)] | None = None
 
 
 class _Docker(Properties):
-    """Everything has a default. `memory` and `cpus` bound all that runs in the machine; 0 is no limit."""
+    """All fields are optional. `memory` and `cpus` limit the whole machine; 0 is no limit."""
 
     image: Annotated[str, StringConstraints(min_length=1)] | None = None
     network: _Network = _Network()
@@ -247,7 +247,7 @@ class _Docker(Properties):
 
 @dataclass(frozen=True, slots=True)
 class WantedNetwork:
-    """A Docker network. Without a subnet: that which it has, or a free one when it is made."""
+    """A Docker network. Without `subnet`, an existing network keeps its own and a new one gets a free one."""
 
     name: str
     subnet: IPv4Network | None = None
@@ -264,18 +264,20 @@ class Wanted:
 
 
 def _refuse_infrakits(properties: RawJson) -> None:
-    """InfraKit's own plugin of this name makes the very container that `Config` tells of, which it requires
-    (infrakit-compat.md 5.4). InvalidError for that: its groups would silently get machines of another kind."""
+    """Reject `Config`, which InfraKit's `docker` plugin requires to describe an arbitrary container.
+
+    Ignoring it would silently give such groups a different kind of machine (infrakit-compat.md 5.4).
+    """
     try:
         given = fields(properties, ("Config",)).get("Config", NULL)
     except GoDecodeError:
-        return  # `read` says better what is wrong
+        return  # `read` gives a better error
     if given != NULL:
         raise InvalidError([Fault(f"{_NO_CONTAINERS} Use Image, Network, Memory and Cpus", "Config")])
 
 
 def wanted(properties: RawJson, default_network: str, *, lenient: bool = False) -> Wanted:
-    """InvalidError lists every fault. `lenient` ignores unknown fields, if none of them asks for other machines."""
+    """Parse the properties. InvalidError lists all faults. `lenient` ignores unknown fields except `Config`."""
     if lenient:
         _refuse_infrakits(properties)
     parsed = read(properties, _Docker, lenient=lenient)

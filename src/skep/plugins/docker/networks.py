@@ -1,4 +1,4 @@
-"""Subnets and networks of machines."""
+"""Allocates subnets and addresses for `docker` machines, and manages their networks."""
 
 import asyncio
 import hashlib
@@ -13,10 +13,9 @@ from skep.model.json import JsonObject
 from skep.plugins.docker.machine import CONTROLLER_LABEL, WantedNetwork, machine_of
 from skep.ports import Engine
 
-# --- Subnets and addresses of machines: pure.
 
 DEFAULT_SUBNETS = tuple(IPv4Network((0x0AD50000 + index * 256, 24)) for index in range(256))
-"""10.213.0.0/24 and on: where a spec names no subnet. Swarm takes its overlays from the start of 10.0.0.0/8."""
+"""Default subnets, from 10.213.0.0/24 up. Swarm takes its overlay subnets from the start of 10.0.0.0/8."""
 
 ROUTES_FILE = "/proc/net/route"
 
@@ -30,7 +29,7 @@ class Route:
 
 
 def read_routes(text: str) -> list[Route]:
-    """The lines of /proc/net/route, the default route left out: its numbers are hexadecimal, low byte first."""
+    """Parse /proc/net/route, which uses little-endian hexadecimal. Skip the default route."""
     rows = (line.split() for line in text.splitlines()[1:])
     routes = [Route(row[0], _network(row[1], row[7])) for row in rows if len(row) >= 8]
     return [route for route in routes if route.subnet.prefixlen > 0]
@@ -42,7 +41,7 @@ def _network(destination: str, mask: str) -> IPv4Network:
 
 
 def overlap(subnet: IPv4Network, name: str, networks: Sequence[Network], routes: Iterable[Route]) -> str:
-    """Whose addresses `subnet` would take, in words; empty for none. The network `name` with it is the one meant."""
+    """Describe the network or route that `subnet` overlaps, or return "". The network `name` may already have it."""
     for network in networks:
         for other in subnets_of(network):
             if other.overlaps(subnet) and not (network.name == name and other == subnet):
@@ -61,7 +60,7 @@ def subnets_of(network: Network) -> list[IPv4Network]:
 
 
 def free_subnet(name: str, networks: Sequence[Network], routes: Sequence[Route]) -> IPv4Network:
-    """The first default subnet that nobody has."""
+    """Return the first unused default subnet."""
     for subnet in DEFAULT_SUBNETS:
         if not overlap(subnet, name, networks, routes):
             return subnet
@@ -69,7 +68,7 @@ def free_subnet(name: str, networks: Sequence[Network], routes: Sequence[Route])
 
 
 def network_body(name: str, subnet: IPv4Network, controller: str) -> JsonObject:
-    """Addresses that the engine hands out itself come from the lower half; ours are in the upper half or named."""
+    """Build the create request. The engine allocates from the subnet's lower half, and skep from the upper half."""
     lower = next(subnet.subnets(prefixlen_diff=1))
     return {
         "Name": name,
@@ -80,7 +79,7 @@ def network_body(name: str, subnet: IPv4Network, controller: str) -> JsonObject:
 
 
 def as_address(text: str | None) -> IPv4Address | None:
-    """A logical ID that is an address; None for any other."""
+    """Parse a logical ID as an IPv4 address, or return None."""
     try:
         return IPv4Address(text or "")
     except ValueError:
@@ -88,13 +87,13 @@ def as_address(text: str | None) -> IPv4Address | None:
 
 
 def check_address(address: IPv4Address, subnet: IPv4Network) -> None:
-    """RejectedError for a logical ID that no machine of this subnet can have."""
+    """Raise RejectedError if a machine in this subnet cannot use the address."""
     if why := misplaced(address, subnet):
         raise RejectedError(f"the logical ID {address} {why}")
 
 
 def misplaced(address: IPv4Address, subnet: IPv4Network) -> str:
-    """Why no machine of this subnet can have the address; empty where one can."""
+    """Return why a machine in this subnet cannot use the address, or ""."""
     if address not in subnet:
         return f"is not in the network's subnet {subnet}"
     if address in (subnet.network_address, subnet.broadcast_address, subnet.network_address + 1):
@@ -103,7 +102,7 @@ def misplaced(address: IPv4Address, subnet: IPv4Network) -> str:
 
 
 def choose_address(name: str, subnet: IPv4Network, taken: Collection[str]) -> str:
-    """An address in the upper half that follows from the machine's name, the next free one where it is taken."""
+    """Hash the machine's name to an address in the upper half. If it is taken, use the next free one."""
     first = int(subnet.network_address) + subnet.num_addresses // 2
     count = subnet.num_addresses // 2 - 1  # without the broadcast address
     start = int.from_bytes(hashlib.sha256(name.encode()).digest()[:8], "big") % count
@@ -114,11 +113,11 @@ def choose_address(name: str, subnet: IPv4Network, taken: Collection[str]) -> st
     raise RejectedError(f"no address is left in the upper half of {subnet}: give the network a larger Subnet")
 
 
-# --- The networks of machines on the host's engine: made once, removed with the last machine.
-
-
 class Networks:
-    """`lock` is held from looking at a network until the machine's volume tells that it is used."""
+    """Creates networks on the host's engine, and removes each with its last machine.
+
+    Hold `lock` from checking a network until the machine's volume records its use.
+    """
 
     def __init__(self, engine: Engine, controller: str, routes: Callable[[], Sequence[Route]]) -> None:
         self._engine = engine
@@ -127,7 +126,7 @@ class Networks:
         self.lock = asyncio.Lock()
 
     async def faults(self, wanted: WantedNetwork) -> list[Fault]:
-        """What stands against the subnet, by name."""
+        """Return the subnet's conflicts with existing networks and routes."""
         if wanted.subnet is None:
             return []
         networks = await self._engine.networks()
@@ -139,8 +138,7 @@ class Networks:
         return [Fault(f"{wanted.subnet} {taken}: choose another", "Network.Subnet")] if taken else []
 
     async def misplaced(self, wanted: WantedNetwork, logical_ids: Sequence[str]) -> list[Fault]:
-        """The addresses among the logical IDs that no machine of the network can have. Nothing stands against any
-        while it has no subnet: another group's spec may give it one."""
+        """Check logical IDs that are addresses. All pass while the subnet is unknown: another group may set it."""
         subnet = wanted.subnet or await self._known_subnet(wanted.name)
         if subnet is None:
             return []
@@ -153,7 +151,7 @@ class Networks:
         return subnets[0] if subnets else None
 
     async def ensure(self, wanted: WantedNetwork) -> IPv4Network:
-        """The subnet of the network, which is there now. RejectedError where it can't be as wanted."""
+        """Create the network if needed, and return its subnet. Raise RejectedError on a subnet conflict."""
         networks = await self._engine.networks()
         if existing := [network for network in networks if network.name == wanted.name]:
             return _usable(existing[0], wanted)
@@ -163,15 +161,15 @@ class Networks:
         try:
             await self._engine.create_network(network_body(wanted.name, subnet, self._controller))
         except ConflictError:
-            return await self.ensure(wanted)  # somebody else made it since it was looked for
+            return await self.ensure(wanted)  # created concurrently
         return subnet
 
     async def address(self, network: str, subnet: IPv4Network, machine: str, tried: set[str]) -> str:
-        """A free address for a machine whose logical ID is none, and none of `tried`."""
+        """Return a free address outside `tried`, for a machine without a fixed address."""
         return choose_address(machine, subnet, tried | await self._taken(network, machine))
 
     async def _taken(self, network: str, machine: str) -> set[str]:
-        """Addresses in use now, and those of machines that are stopped."""
+        """Return the addresses in use or reserved by stopped machines."""
         attached = {
             address for item in await self._engine.networks() if item.name == network for address in item.addresses
         }
@@ -181,7 +179,7 @@ class Networks:
         }
 
     async def remove_unused(self, name: str, but_for: str) -> None:
-        """Remove a network of ours that no machine is on or belongs to, but for the one that is being removed."""
+        """Remove this controller's network if no machine other than `but_for` uses it."""
         records = [
             machine_of(volume.labels) for volume in await self._engine.volumes({CONTROLLER_LABEL: self._controller})
         ]
@@ -192,12 +190,12 @@ class Networks:
                 await self._remove(network)
 
     async def remove_all(self) -> list[str]:
-        """Every network of ours that nobody else is on; their names."""
+        """Remove this controller's unused networks, and return their names."""
         ours = [n for n in await self._engine.networks() if n.labels.get(CONTROLLER_LABEL) == self._controller]
         return [network.name for network in ours if await self._remove(network)]
 
     async def _remove(self, network: Network) -> bool:
-        """False where a container that is not ours is on it: whoever put it there still needs it."""
+        """Return False if a foreign container still uses the network."""
         try:
             await self._engine.remove_network(network.id)
         except ConflictError:
@@ -206,7 +204,7 @@ class Networks:
 
 
 def clash(one: WantedNetwork, other: WantedNetwork) -> str:
-    """Why the two networks can't be there together; empty where they can."""
+    """Return why the two networks conflict, or ""."""
     if one.subnet is None or other.subnet is None:
         return ""
     if one.name == other.name:
@@ -217,7 +215,7 @@ def clash(one: WantedNetwork, other: WantedNetwork) -> str:
 
 
 def _usable(network: Network, wanted: WantedNetwork) -> IPv4Network:
-    """The subnet of a network that is there; RejectedError where it is another than the one wanted."""
+    """Return an existing network's subnet. Raise RejectedError if it differs from the spec."""
     subnets = subnets_of(network)
     if not subnets:
         raise RejectedError(f"the network {network.name!r} has no IPv4 subnet: machines need fixed addresses")

@@ -1,4 +1,4 @@
-"""Flavor combo: several flavors on the same machines, each working on what the ones before it made."""
+"""Flavor `combo`: applies several flavors in order, each to the result of the previous one."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -23,18 +23,18 @@ from skep.ports import Advance, DrainRequest, FlavorPlugin, Joins, Plugins
 from skep.specs.schema import Properties, RawProperties, prefixed, read
 
 DEPTH_MAX = 8
-"""Combos within combos: a document that nests deeper is a mistake, or goes round in a circle of plugins."""
+"""Maximum nesting of combos. Deeper nesting indicates a mistake or a plugin cycle."""
 
 
 class PartProperties(Properties):
-    """One of the flavors; `properties` are its own business."""
+    """A flavor in the combo. `properties` are passed to it unchanged."""
 
     plugin: str
     properties: RawProperties = "null"
 
 
 class ComboProperties(Properties):
-    """Flavors in the order in which they work. The bare list that later InfraKits take means the same."""
+    """The flavors, in order. A bare list is also accepted, as in later InfraKit versions."""
 
     flavors: tuple[PartProperties, ...] = ()
 
@@ -43,12 +43,12 @@ Part = tuple[FlavorPlugin, RawJson]
 
 
 class ComboFlavor:
-    """FlavorPlugin over others. It joins a Swarm where one of them does."""
+    """A FlavorPlugin that delegates to other flavors. It joins a Swarm if one of them does."""
 
     def __init__(self, plugins: Plugins, name: str = "flavor-combo", *, lenient: bool = False, depth: int = 0) -> None:
-        """`plugins` finds the others; `name` is this one's own, for combos within combos.
+        """`plugins` looks up the other flavors. `name` is this plugin's name, used to detect nested combos.
 
-        `lenient`: fields that are not known are ignored, as over InfraKit's wire.
+        `lenient` ignores unknown fields, as InfraKit does.
         """
         self._plugins = plugins
         self._name = name
@@ -56,7 +56,7 @@ class ComboFlavor:
         self._depth = depth
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
-        """Every fault of every flavor, with its path."""
+        """Report the faults of all flavors, each with its path."""
         faults: list[Fault] = []
         for index, part in enumerate(_wanted(properties, self._lenient).flavors):
             faults += prefixed(await self._faults(part, allocation), f"Flavors[{index}]")
@@ -75,14 +75,14 @@ class ComboFlavor:
         return []
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
-        """Init, tags and attachments of all; later tags win. Properties and logical ID stay the machine's own."""
+        """Merge Init, tags and attachments. Later tags win. Properties and logical ID do not change."""
         for flavor, own in self._parts(properties):
             made = await flavor.prepare(own, spec, allocation)
             spec = replace(spec, init=_init(spec, made), tags={**spec.tags, **made.tags}, attachments=_kept(spec, made))
         return spec
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        """Healthy where all say so; else what the first says that does not. No flavors, no complaints."""
+        """Return the first result that is not healthy. If there is none, the machine is healthy."""
         answers = [MemberHealth(Health.HEALTHY) for _ in instances]
         for flavor, own in self._parts(properties):
             more = await flavor.healthy(own, instances)
@@ -92,7 +92,7 @@ class ComboFlavor:
     async def drain(
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance
     ) -> None:
-        """All of them, also after one that failed; what failed is told together."""
+        """Run every flavor's drain, even after a failure, and report the failures together."""
         failures: list[SkepError] = []
         for flavor, own in self._parts(properties):
             try:
@@ -105,7 +105,7 @@ class ComboFlavor:
             raise _together(failures)
 
     def membership(self, properties: RawJson) -> Membership | None:
-        """That of the first flavor that joins a Swarm."""
+        """Return the membership of the first flavor that joins a Swarm."""
         found = self._joins(properties)
         return found[0].membership(found[1]) if found else None
 
@@ -128,7 +128,7 @@ class ComboFlavor:
         return [(self._flavor(part.plugin), _raw(part)) for part in wanted.flavors]
 
     def _flavor(self, name: str) -> FlavorPlugin:
-        """NotFoundError as the plugins say it. Combos are not looked for: this one is at hand."""
+        """Look up a flavor, or raise NotFoundError. Nested combos are handled in this process."""
         if name.removeprefix("flavor-") != self._name.removeprefix("flavor-"):
             return self._plugins.flavor(name)
         if self._depth >= DEPTH_MAX:
@@ -148,13 +148,13 @@ def _wanted(properties: RawJson, lenient: bool) -> ComboProperties:
 
 
 def _init(before: InstanceSpec, made: InstanceSpec) -> str:
-    """What a flavor made, behind what was there unless it kept that itself: InfraKit's own swarm flavor does not."""
+    """Keep the previous Init in front if the flavor dropped it, as InfraKit's swarm flavor does."""
     kept = not before.init or f"\n{before.init}\n" in f"\n{made.init}\n"
     return made.init if kept else after(before.init, made.init)
 
 
 def _kept(before: InstanceSpec, made: InstanceSpec) -> tuple[Attachment, ...]:
-    """Attachments of both, each once."""
+    """Merge the attachments without duplicates."""
     return tuple(dict.fromkeys((*before.attachments, *made.attachments)))
 
 
@@ -165,7 +165,7 @@ def _both(first: MemberHealth, second: MemberHealth) -> MemberHealth:
 
 
 def _together(failures: Sequence[SkepError]) -> SkepError:
-    """The class says what to do: to try again is enough only where that is so for all of them."""
+    """Combine errors. The result is retryable only if all of them are."""
     text = ", ".join(map(str, failures))
     if all(isinstance(error, NotReadyError) for error in failures):
         return NotReadyError(text)

@@ -1,4 +1,4 @@
-"""Flavor swarm: machines that found a Swarm or join it, are healthy as its nodes are, and leave it with care."""
+"""Flavor `swarm`: initialises or joins a Swarm, reports node health and drains nodes."""
 
 import asyncio
 import secrets
@@ -41,14 +41,13 @@ from skep.ports import Advance, Clock, Clusters, DrainRequest, Engines, Fetch
 CLUSTER_TAG = "swarm-id"
 
 PATIENCE_S = 2.0
-"""How long a Swarm may take to list its nodes, at first: one without a leader holds the question for up to 20 s, and
-machines that stopped are started without an answer."""
+"""Initial timeout for listing nodes. A leaderless Swarm blocks for up to 20 s, which must not delay restarts."""
 
 HURRY = 0.25
-"""Where a machine is known to have stopped, its start waits for so much of that time."""
+"""Scales the timeout while a stopped machine waits for its restart."""
 
 PATIENCE_MAX_S = 30.0
-"""A busy host may be slow: after a question that took too long, the next may take twice as long, up to this."""
+"""The timeout doubles after each expiry, up to this limit, because a busy host may be slow."""
 
 
 def _random_id() -> str:
@@ -56,7 +55,7 @@ def _random_id() -> str:
 
 
 class SwarmFlavor:
-    """FlavorPlugin and Joins. Reads clusters and never writes them: who may found one is the controller's word."""
+    """Implements FlavorPlugin and Joins. Only reads cluster state: the controller picks the first manager."""
 
     def __init__(
         self,
@@ -69,9 +68,9 @@ class SwarmFlavor:
         *,
         lenient: bool = False,
     ) -> None:
-        """`random` spreads retries; `new_id` gives associations to machines that carry no request.
+        """`random` adds jitter to retries. `new_id` generates association IDs for machines without a request tag.
 
-        `lenient`: as over InfraKit's wire, fields that are not known are ignored, and faults have InfraKit's words.
+        `lenient` ignores unknown fields and uses InfraKit's error texts.
         """
         self._clusters = clusters
         self._fetch = fetch
@@ -79,7 +78,7 @@ class SwarmFlavor:
         self._hosted: dict[str, HostCluster] = {}
         self._patience_s: dict[str, float] = {}
         self._silent: dict[str, dict[str, float]] = {}
-        """By cluster, since when nodes are there that have not reported."""
+        """For each cluster, when each node that has not reported was first seen."""
         self._engines = engines
         self._clock = clock
         self._random = random or Random()
@@ -95,12 +94,12 @@ class SwarmFlavor:
             await check_template(self._fetch, wanted.init_script_template_url, *samples)
 
     def membership(self, properties: RawJson) -> Membership:
-        """For managers an empty cluster means the one that is named after their own group."""
+        """For managers, an empty cluster name means the cluster named after their group."""
         wanted = read_swarm(properties, self._lenient)
         return Membership(wanted.role, wanted.cluster, elsewhere=bool(wanted.host))
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
-        """With a fresh join token in Init. The same request always gives the same association."""
+        """Add an Init with a fresh join token. The same request always gives the same association ID."""
         wanted = read_swarm(properties, self._lenient)
         if wanted.role is Role.MANAGER and not spec.logical_id:
             raise RejectedError(
@@ -140,7 +139,7 @@ class SwarmFlavor:
         joining: "_Joining",
         labels: Mapping[str, str],
     ) -> str:
-        """Our own script, or what a template makes of the same knowledge."""
+        """Return the built-in script, or render the user's template with the same data."""
         if not wanted.init_script_template_url:
             return init_script(labels, ASSOCIATION, wanted.docker_restart_command, joining.way, spec.init)
         script = init_script(labels, ASSOCIATION, wanted.docker_restart_command, joining.way)
@@ -148,7 +147,7 @@ class SwarmFlavor:
         return after(spec.init, await script_of(self._fetch, wanted.init_script_template_url, values))
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        """Where the cluster is not there yet nobody has joined; where it does not answer nothing is known."""
+        """Report "has not joined" until the cluster exists. Raise UnavailableError if it is unreachable."""
         if not instances:
             return []
         wanted = read_swarm(properties, self._lenient)
@@ -161,12 +160,12 @@ class SwarmFlavor:
     async def _nodes(
         self, wanted: SwarmProperties, tags: Mapping[str, str], instances: Sequence[InstanceDescription] = ()
     ) -> Sequence[Node]:
-        """NotReadyError only while the cluster has never been; UnavailableError when it is silent."""
+        """Raise NotReadyError if the cluster was never initialised, or UnavailableError if it is unreachable."""
         clusters, name = self._ways(wanted), self._name(wanted, tags)
         patience_s = self._patience_s.pop(name, PATIENCE_S)
         limit_s = patience_s * (HURRY if any(one.life is Life.STOPPED for one in instances) else 1.0)
         try:
-            # Where only hosts are known, each dead one costs its own time.
+            # HostCluster tries hosts in turn, and each dead host takes its own timeout.
             async with asyncio.timeout(None if isinstance(clusters, HostCluster) else limit_s):
                 return await (await clusters.manager(name)).nodes()
         except TimeoutError as error:
@@ -206,8 +205,11 @@ class SwarmFlavor:
         await departure.leave(instance, request)
 
     async def _await_silence(self, wanted: SwarmProperties, instance: InstanceDescription) -> None:
-        """NotReadyError while a manager without a machine still answers: then the list of machines may be old, or
-        somebody else runs it (semantics.md N10). A dead one is unreachable within a second."""
+        """Raise NotReadyError while a manager without a machine is reachable.
+
+        The machine list may be stale, or the manager may run outside skep. A dead manager becomes unreachable within a
+        second (semantics.md N10).
+        """
         alive = [
             n for n in nodes_of(instance, await self._nodes(wanted, instance.tags)) if n.reachability == "reachable"
         ]
@@ -223,8 +225,10 @@ class SwarmFlavor:
         return self._clusters
 
     def _name(self, wanted: SwarmProperties, tags: Mapping[str, str]) -> str:
-        """Empty where it is known by its hosts. Who names none stays where its group's machines are, though there may
-        be other clusters by now."""
+        """Return the cluster's name, or "" for a HostCluster.
+
+        A group that names no cluster stays in the cluster it joined, even if others were added since.
+        """
         if isinstance(self._clusters, HostCluster):
             return ""
         return _cluster_name(wanted, tags) or self._clusters.joined_by(tags.get(GROUP_TAG, ""))
@@ -240,7 +244,7 @@ def _cluster_name(wanted: SwarmProperties, tags: Mapping[str, str]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class _Joining:
-    """How a machine comes in. `tokens` are empty for who founds the Swarm."""
+    """The data that a machine needs to enter the Swarm. `tokens` are empty for the first manager."""
 
     state: ClusterState
     way: Way
@@ -248,12 +252,12 @@ class _Joining:
 
 
 async def _joining(clusters: Clusters, state: ClusterState, role: Role, logical_id: str | None) -> _Joining:
-    """Found the Swarm if this member, and only this one, was chosen to and none is there yet (semantics.md N9)."""
+    """Initialise the Swarm if none exists and this member was chosen for it. Otherwise join (semantics.md N9)."""
     if role is Role.MANAGER and not state.id and state.bootstrap == logical_id:
         return _Joining(state, Way(logical_id))
     engine = await clusters.manager(state.name)
     nodes = [node for node in await engine.nodes() if node.manager_addr and node.reachability == "reachable"]
-    # Asked again for the founder itself, the script finds that it has joined; there is nobody else to be named.
+    # On a retry, the first manager may be the only one. Its script detects that it has already joined.
     others = [node for node in nodes if node.addr != logical_id] or nodes
     if not others:
         cluster = f"cluster {state.name}" if state.name else "the cluster"
@@ -265,7 +269,7 @@ async def _joining(clusters: Clusters, state: ClusterState, role: Role, logical_
 
 
 def _swarm_values(joining: _Joining, labels: Mapping[str, str], script: str) -> dict[str, object]:
-    """The variables of infrakit-compat.md 4.1 that only this flavor has, and the script that it makes itself."""
+    """Return this flavor's template variables, including the built-in script (infrakit-compat.md 4.1)."""
     return {
         "INFRAKIT_LABELS": [f"{name}={value}" for name, value in labels.items()],
         "SWARM_INITIALIZED": bool(joining.state.id),
@@ -277,7 +281,7 @@ def _swarm_values(joining: _Joining, labels: Mapping[str, str], script: str) -> 
 
 
 def _samples(wanted: SwarmProperties, properties: RawJson, allocation: Allocation) -> list[dict[str, object]]:
-    """What a template may be given: for who joins and, of managers, for who founds."""
+    """Return sample variables for joining a Swarm and, for managers, for initialising one."""
     spec = sample_spec(allocation)
     labels = _engine_labels(wanted, spec, "0123456789abcdef")
     joins = Way(spec.logical_id, ("192.0.2.1:2377",), "TOKEN")

@@ -1,4 +1,4 @@
-"""A Swarm that is known by where its managers' engines are, and by nothing else: `Host` of a spec, or `--host`."""
+"""Access to a Swarm known only by its managers' endpoints, from `Host` in a spec or from `--host`."""
 
 import os
 from collections.abc import Sequence
@@ -16,21 +16,21 @@ from skep.plugins.flavors.swarm_nodes import nodes_of
 from skep.ports import Clock, Engine, Engines
 
 LEARN_S = 30.0
-"""How often a Swarm is asked who its managers are: they are what is tried when the given one is gone."""
+"""Refresh interval of the manager list, which provides fallbacks for the configured host."""
 
 
 class SeenSwarm(Protocol):
-    """Which Swarm was there, so that it is founded once (semantics.md N9)."""
+    """Remembers the Swarm's ID, so that the Swarm is initialised only once (semantics.md N9)."""
 
     def read(self) -> str:
-        """The ID of the Swarm that was there; empty for none."""
+        """Return the stored ID, or ""."""
 
     def write(self, cluster_id: str) -> None:
-        """Empty: it has been ended on purpose, and another may be founded."""
+        """Store the ID. Empty means that the Swarm was deleted and a new one may be initialised."""
 
 
 class ForgetfulSeenSwarm:
-    """For those that never found one."""
+    """Stores nothing. For callers that never initialise a Swarm."""
 
     def read(self) -> str:
         return ""
@@ -43,7 +43,7 @@ class ForgetfulSeenSwarm:
 
 
 class SeenSwarmFile:
-    """A file that holds the ID; it survives a crash of this process, not one of the disk."""
+    """Stores the ID in a file. It survives a process crash, but not a disk crash."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -73,7 +73,7 @@ class SeenSwarmFile:
 
 @dataclass
 class Hosts:
-    """Endpoints of managers' engines: those that were given, and those that the Swarm told of (semantics.md N8)."""
+    """Manager endpoints, both configured and learned from the Swarm (semantics.md N8)."""
 
     given: tuple[str, ...]
     learned: tuple[str, ...] = ()
@@ -81,12 +81,12 @@ class Hosts:
     learned_at_s: float = float("-inf")
 
     def all(self) -> tuple[str, ...]:
-        """Each once: the one that last answered as a manager, then the given ones. A dead one costs its time limit."""
+        """Return unique endpoints, the last working one first, because each dead endpoint costs a timeout."""
         return tuple(filter(None, dict.fromkeys((self.last, *self.given, *self.learned))))
 
 
 class HostCluster:
-    """ports.Clusters of one Swarm, whatever name is asked for."""
+    """Implements ports.Clusters for a single Swarm. Cluster names are ignored."""
 
     def __init__(
         self,
@@ -96,7 +96,7 @@ class HostCluster:
         bootstrap: str = "",
         seen: SeenSwarm | None = None,
     ) -> None:
-        """`bootstrap`: the logical ID that may found the Swarm where there was none yet; empty for nobody."""
+        """`bootstrap` is the logical ID, if any, that may initialise the Swarm."""
         self._engines = engines
         self._hosts = hosts if isinstance(hosts, Hosts) else Hosts(tuple(hosts))
         self._clock = clock
@@ -104,11 +104,11 @@ class HostCluster:
         self._seen = seen or ForgetfulSeenSwarm()
 
     def founded_by(self, logical_id: str) -> "HostCluster":
-        """The same one, which this member may found."""
+        """Return the same cluster, with this member allowed to initialise it."""
         return HostCluster(self._engines, self._hosts, self._clock, logical_id, self._seen)
 
     async def state(self, name: str) -> ClusterState:
-        """UnavailableError where nobody answers, unless it is still to be founded."""
+        """Raise UnavailableError if no engine responds, unless the Swarm is yet to be initialised."""
         try:
             id = (await self._best_info()).cluster_id
         except UnavailableError:
@@ -123,11 +123,11 @@ class HostCluster:
                 f"permanently lost, remove {self._seen} to initialise a new one"
             )
         elif self._bootstrap:
-            self._seen.write("")  # before one is founded: who can't remember it may not
+            self._seen.write("")  # check that the ID can be stored before initialising a Swarm
         return ClusterState(name, id=id, bootstrap=self._bootstrap)
 
     def joined_by(self, group: str) -> str:
-        """There is only one."""
+        """The only cluster has no name."""
         return ""
 
     async def manager(self, name: str) -> Engine:
@@ -147,8 +147,8 @@ class HostCluster:
     async def ends_with(self, instance: InstanceDescription) -> bool:
         """Whether the machine is the last manager, and the Swarm may end with it.
 
-        RejectedError while other nodes need it: nobody said that all of them shall go. NotReadyError for a manager
-        whose engine is the only way to the Swarm: there would be nobody to see that it has left.
+        Raise RejectedError while other nodes still need it. Raise NotReadyError if no other manager's engine is
+        reachable, because the removal could not be confirmed.
         """
         try:
             manager = await self.manager("")
@@ -177,14 +177,14 @@ class HostCluster:
         return False
 
     def forget(self) -> None:
-        """It was ended on purpose."""
+        """Record that the Swarm was deleted on purpose."""
         self._seen.write("")
 
     def _all(self) -> list[Engine]:
         return [self._engines.engine(endpoint) for endpoint in self._hosts.all()]
 
     async def _best_info(self) -> EngineInfo:
-        """What an engine of the Swarm says, else any that answers; the first one's silence where none does."""
+        """Return an engine's info, preferring Swarm members. If no engine responds, raise the first error."""
         answers: list[EngineInfo] = []
         silence: list[UnavailableError] = []
         for engine in self._all():
@@ -205,7 +205,7 @@ class HostCluster:
             self._learn(engine, await engine.nodes({"role": ["manager"]}))
 
     def _learn(self, engine: Engine, nodes: Sequence[Node]) -> None:
-        """Where the other managers' engines may be: at their addresses, reached as this one is."""
+        """Guess the managers' endpoints from their addresses and this engine's scheme and port."""
         managers = [node for node in nodes if node.role == "manager"] if urlsplit(engine.endpoint).port else []
         self._hosts.learned = tuple(filter(None, (_at(engine.endpoint, node) for node in managers)))
         self._hosts.learned_at_s = self._clock.monotonic_s()
@@ -224,7 +224,7 @@ def _spare_the_others(others: Sequence[Node]) -> None:
 
 
 def _at(endpoint: str, node: Node) -> str:
-    """The endpoint of another manager; empty where its address is not known."""
+    """Return another manager's endpoint, or "" if its address is unknown."""
     host = node.manager_addr.rpartition(":")[0] or node.addr
     parts = urlsplit(endpoint)
     return f"{parts.scheme}://{host}:{parts.port}" if host else ""

@@ -1,4 +1,10 @@
-"""Its nodes: match, health, drain, demote."""
+"""Matches Swarm nodes to machines, reports their health, and drains and removes them.
+
+A node's ID changes with every join, so nodes are matched by an engine label set beforehand (semantics.md N18).
+
+Swarm stops a task before it starts the replacement, so a drain also waits for the replicas to run elsewhere. skep's own
+services move first, at their own update pace (semantics.md N12, N14, N15).
+"""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -16,19 +22,19 @@ from skep.model.service_drain import is_moved, is_settled, leaving, nodes_left, 
 from skep.model.state import Health, Life, Phase, Role
 from skep.ports import Advance, Clock, Clusters, DrainRequest, Engine
 
-# --- What moves when a node is drained: the replicas that run on it, until each of them serves elsewhere (semantics.md
-# N12, N15). Swarm stops a task before it starts the next one of its slot, so that an empty node is not enough; services
-# of skep are moved at their own pace before the drain (N14).
+# --- Moving replicas off a node
 
 UPDATE_ATTEMPTS = 10
-"""semantics.md N26: an update that is out of sequence is read again and tried again."""
+"""Attempts at an update that fails with "out of sequence" (semantics.md N26)."""
 
 UNPLACED_S = 15.0
-"""Whom the Swarm finds no node for is waited for so long: it may be that a node is just coming, or a leader. Who waits
-for the place that this machine takes would never come."""
+"""How long to wait for an unschedulable replica: a node or a leader may be about to appear.
+
+The wait is limited, because the replica may need this machine's replacement.
+"""
 
 ARRIVAL_S = 30.0
-"""Replicas that are about to run are waited for so long. What ends again and again is always about to."""
+"""How long to wait for starting replicas. A replica in a crash loop is always starting."""
 
 _ARRIVING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"})
 
@@ -39,15 +45,14 @@ _NO_NODE = "no suitable node"
 
 @dataclass(frozen=True, slots=True, order=True)
 class Slot:
-    """A replica of a service. Those of a global service are one with their node, and never move."""
+    """A replica of a replicated service. Tasks of global services never move."""
 
     service: str
     number: int
 
 
 def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
-    """The replicas that leave with a node. `tasks` are the node's; `again`: it was drained before, and those that it
-    was told to stop count as well."""
+    """Return the replicas among a node's `tasks` that must move. A repeated drain (`again`) adds stopped ones."""
     return frozenset(_slot(t) for t in tasks if t.slot and (t.runs or (again and _was_stopped(t))))
 
 
@@ -57,8 +62,7 @@ def _was_stopped(task: Task) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class Owed:
-    """The replicas that do not serve elsewhere yet. `placeable`: those of them that the Swarm has, or seeks, a node
-    for."""
+    """Replicas that do not run elsewhere yet. `placeable` excludes replicas without a suitable node."""
 
     all: tuple[Slot, ...]
     placeable: tuple[Slot, ...]
@@ -68,7 +72,7 @@ class Owed:
 
 
 async def owed(manager: Engine, slots: frozenset[Slot]) -> Owed:
-    """Those that are wanted no more (scaled down, removed, given up) are owed to nobody."""
+    """Find the replicas that do not run yet. Skip any that were scaled down, removed or given up."""
     if not slots:
         return Owed((), ())
     live: dict[Slot, list[Task]] = {}
@@ -88,15 +92,14 @@ def _slot(task: Task) -> Slot:
 
 
 class Moves:
-    """Services of skep's whose replicas leave a node by an update, before that node is drained."""
+    """Moves skep's services off a node with service updates, before the drain."""
 
     def __init__(self, manager: Callable[[], Awaitable[Engine]], clock: Clock, random: Random) -> None:
         self._manager, self._clock, self._random = manager, clock, random
         self._began_s = clock.monotonic_s()
 
     async def may_begin(self, node: Node) -> bool:
-        """Not while one of them is being updated: a move would cut that short. And for a moment not while others of
-        their replicas are about to run, as on a machine that has just come."""
+        """False during a service update, which a move would interrupt, and briefly while replicas are starting."""
         if any(s.update_state in _UPDATING for s in await self._here(node)):
             return False
         return self._clock.monotonic_s() - self._began_s >= ARRIVAL_S or not await self._arrive(node)
@@ -108,11 +111,11 @@ class Moves:
         return any(t.desired_state == "running" and t.state in _ARRIVING for t in tasks)
 
     async def candidates(self, node: Node) -> Sequence[Service]:
-        """Those that are as their specs say; of others an update would carry on what was stopped."""
+        """Return settled or already moving services. Updating any other would resume a stopped rollout."""
         return [s for s in await self._here(node) if is_settled(s) or node.id in nodes_left(s.spec)]
 
     async def _here(self, node: Node) -> Sequence[Service]:
-        """Services to be moved that have replicas on the node, all of them of the newest template."""
+        """Return the movable services whose replicas on the node all use the current template."""
         manager = await self._manager()
         tasks = [t for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot]
         if not tasks:
@@ -122,13 +125,13 @@ class Moves:
         return [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
 
     async def begin(self, node: Node) -> None:
-        """Keep them off the node."""
+        """Add a constraint that keeps the services off the node."""
         self._began_s = self._clock.monotonic_s()
         for service in await self.candidates(node):
             await self._change(service, lambda spec: spec if node.id in nodes_left(spec) else leaving(spec, [node.id]))
 
     async def is_over(self, node: Node) -> bool:
-        """Whether none of them runs there any more, those left out that the Swarm finds no other place for."""
+        """Whether all moved services have left the node, except unschedulable ones."""
         manager = await self._manager()
         moved = {s.id for s in await manager.services() if node.id in nodes_left(s.spec)}
         here = {t.service_id for t in await manager.tasks({"node": [node.id]}) if t.runs} & moved
@@ -138,7 +141,7 @@ class Moves:
         return here <= {t.service_id for t in tasks if t.desired_state in LIVE and _is_unplaceable([t])}
 
     async def end(self, node: Node) -> None:
-        """Let them be on the node again, as far as it takes any. What a crash left is found by its label."""
+        """Remove the constraint again. Services are found by label, so this also works after a crash."""
         for service in await (await self._manager()).services():
             if node.id in nodes_left(service.spec):
                 await self._change(service, lambda spec: returned(spec, [node.id]))
@@ -160,43 +163,40 @@ class Moves:
         raise UnavailableError(f"could not update service {service.name}: {UPDATE_ATTEMPTS} version conflicts in a row")
 
 
-# --- Which node is which machine, and what that says of it: pure.
-#
-# A node's ID changes with every join, so machines are known by an engine label that is written before (semantics.md
-# N18).
+# --- Matching nodes to machines
 
 ASSOCIATION = "swarm-association-id"
-"""The tag of a machine and the engine label of its node, as InfraKit's flavor has them."""
+"""Machine tag and engine label that link a machine to its node, as in InfraKit."""
 
 GROUP_LABEL = "skep.group"
 LOGICAL_ID_LABEL = "skep.logical-id"
 GROUP_TAG = "infrakit.group"
 REQUEST_TAG = "skep.request"
 STRAY = "node:"
-"""What the IDs of descriptions begin with that stand for a node without a machine; the node's ID follows."""
+"""ID prefix for a node without a machine. The node's ID follows."""
 REPORT_S = 300.0
-"""A node says who it is within a second of its join. One that has not done so by then never will."""
+"""Deadline for a new node to report its hostname and labels. This normally takes a second."""
 
 
 def association_for(request: str) -> str:
-    """The association that every prepare of the same request gives."""
+    """Derive a stable association ID from a request."""
     return sha256(f"{ASSOCIATION}:{request}".encode()).hexdigest()[:16]
 
 
 def association_of(tags: Mapping[str, str]) -> str:
-    """A machine's association, empty if it has none. One that booted before its cluster was has only its request."""
+    """Return a machine's association ID, or "". A machine booted before its cluster has only a request tag."""
     request = tags.get(REQUEST_TAG)
     return tags.get(ASSOCIATION) or (association_for(request) if request else "")
 
 
 def nodes_of(instance: InstanceDescription, nodes: Sequence[Node]) -> list[Node]:
-    """The machine's nodes, the one that counts first: ready before others, the rest in the order of their IDs."""
+    """Return the machine's nodes, ready ones first, then by ID. The first node represents the machine."""
     found = [node for node in nodes if _is_of(node, instance)]
     return sorted(found, key=lambda node: (not serves(node), node.state != "ready", node.state == "down", node.id))
 
 
 def serves(node: Node) -> bool:
-    """Whether the Swarm hears of it. A dead manager is called ready for 20 s, and unreachable after one."""
+    """Whether the node is alive. A dead manager stays "ready" for 20 s, but is "unreachable" after 1 s."""
     return node.state == "ready" and node.reachability != "unreachable"
 
 
@@ -212,12 +212,12 @@ def _is_of(node: Node, instance: InstanceDescription) -> bool:
 
 
 def _address(node: Node) -> str:
-    """Where a manager is reached by the others, which is known before it has reported anything else."""
+    """Return a manager's Raft address, which is known before the node reports anything else."""
     return node.manager_addr.rpartition(":")[0]
 
 
 def health_of(role: Role, nodes: Sequence[Node]) -> MemberHealth:
-    """Of a machine with these nodes, as `nodes_of` gives them."""
+    """Return a machine's health from its nodes, as ordered by `nodes_of`."""
     if not nodes:
         return MemberHealth(Health.UNKNOWN, detail="has not joined")
     node = nodes[0]
@@ -236,8 +236,7 @@ def health_of(role: Role, nodes: Sequence[Node]) -> MemberHealth:
 
 
 def _is_dropped(role: Role, node: Node) -> bool:
-    """Whether a Swarm that had lost its majority goes on without this manager (semantics.md 4.8). One that comes back
-    joins the raft again by itself, and is not down then."""
+    """Whether quorum recovery dropped this manager. If it returns, it rejoins Raft by itself (semantics.md 4.8)."""
     return role is Role.MANAGER and node.role == "manager" and not node.reachability
 
 
@@ -254,13 +253,13 @@ def strays_of(
     founder: bool = False,
     stillborn: Collection[str] = (),
 ) -> Iterator[InstanceDescription]:
-    """Nodes from this group that stand for none of its machines (semantics.md N6, N19, N20).
+    """Yield the group's nodes that represent none of its machines (semantics.md N6, N19, N20).
 
-    A member of the raft is told of at once: it counts for the majority until it is removed. A worker's machine that was
-    destroyed a moment ago still has a ready node, which is down three missed beats later. A group that is `removed`
-    does not live so long, and none of its nodes shall stay.
-    `founder`: the group formed the Swarm: nodes that died before they said who they are count as its own. `stillborn`:
-    the IDs of those of them that are no managers.
+    Raft members are reported at once, because they count towards the quorum until removed. Workers are reported once
+    they are down, after three missed heartbeats. A `removed` group cannot wait, so all its strays are reported.
+
+    `founder`: the group initialised the Swarm, so it owns nodes that died before they reported their labels.
+    `stillborn`: the IDs of such nodes that are not managers.
     """
     owned = [nodes_of(instance, nodes) for instance in instances]
     counted = {found[0].id for found in owned if found}
@@ -286,29 +285,34 @@ def _is_from(group: str, node: Node, *, founder: bool) -> bool:
 
 
 def silent_since(nodes: Sequence[Node], before: Mapping[str, float], now_s: float) -> dict[str, float]:
-    """When each node that has not reported was seen first; `before`: as of the last look. Times when nodes joined are
-    of another host's clock."""
+    """Return when each node that has not reported was first seen. `before` is the previous result.
+
+    The nodes' join times are not used, because they come from another host's clock.
+    """
     return {node.id: before.get(node.id, now_s) for node in nodes if not node.hostname}
 
 
-# --- Taking a machine out of its Swarm: drain, wait, demote, remove (semantics.md N5). Every step may be repeated.
+# --- Removing a node
 
 log = structlog.get_logger()
 
 DEMOTE_S = 60.0
-"""SwarmKit tries a demotion every 5 s; one that is not through by then waits for something else."""
+"""Demotion timeout. SwarmKit retries every 5 s, so a slower demotion is blocked."""
 
 POLL_S = 0.5
 
 MOVES_SHARE = 0.5
-"""Of the time that a drain may take, what replicas may take that start elsewhere first."""
+"""Share of the drain timeout for moving services before the drain."""
 
 # States of a task in which it has, or may still get, a process on its node.
 _LIVE = frozenset({"assigned", "accepted", "preparing", "ready", "starting", "running"})
 
 
 class Departure:
-    """One machine's way out. The manager is looked up for every call: the last one asked may be the one that leaves."""
+    """Takes a machine out of its Swarm: drain, wait, demote, remove. Every step is idempotent (semantics.md N5).
+
+    The manager is looked up for each call, because the previous one may be the node that leaves.
+    """
 
     def __init__(self, clusters: Clusters, cluster: str, clock: Clock, random: Random, advance: Advance) -> None:
         self._clusters = clusters
@@ -319,7 +323,7 @@ class Departure:
         self._moves = Moves(self._manager, clock, random)
 
     async def leave(self, instance: InstanceDescription, request: DrainRequest) -> None:
-        """One that is not in the Swarm, or whose Swarm never came to be, has left already."""
+        """Do nothing if the machine has no node or its Swarm was never initialised."""
         dead = request.dead or instance.life is Life.GONE
         for node in reversed(await self._nodes_to_leave(instance)):
             if not dead and node.state != "down":
@@ -346,7 +350,7 @@ class Departure:
         return nodes
 
     async def _may_be_in_it(self, instance: InstanceDescription) -> bool:
-        """Where nobody knows of a Swarm, a machine that was never prepared to join one is in none."""
+        """If the Swarm's state is unknown, only a machine that was never prepared to join is surely outside it."""
         try:
             return bool((await self._clusters.state(self._cluster)).id)
         except NotReadyError:
@@ -356,14 +360,14 @@ class Departure:
         return await self._clusters.manager(self._cluster)
 
     async def _read(self, node: Node) -> Node | None:
-        """The node as it is now; None when it is not in the Swarm any more."""
+        """Fetch the node again. Return None if it has left the Swarm."""
         found = await (await self._manager()).nodes({"id": [node.id]})
         return found[0] if found else None
 
     async def _update(
         self, node: Node, is_so: Callable[[Node], bool], *, availability: str | None = None, role: str | None = None
     ) -> None:
-        """Change the node unless it `is_so` already."""
+        """Update the node, unless it already satisfies `is_so`."""
         for _ in range(UPDATE_ATTEMPTS):
             now = await self._read(node)
             if now is None or is_so(now):
@@ -379,7 +383,7 @@ class Departure:
         raise UnavailableError(f"could not update node {node.hostname}: {UPDATE_ATTEMPTS} version conflicts in a row")
 
     async def _drain(self, node: Node, wait_s: float) -> None:
-        """Let the node's tasks move. When they don't in time, the node serves on (semantics.md N12, N13)."""
+        """Drain the node. If its tasks do not stop in time, make it active again (semantics.md N12, N13)."""
         await self._advance(Phase.DRAIN)
         deadline_s = self._clock.monotonic_s() + wait_s
         slots = await self._moving(node)
@@ -388,7 +392,7 @@ class Departure:
         await self._update(node, lambda now: now.availability == "drain", availability="drain")
         await self._advance(Phase.WAIT)
         if not await self._comes_true(lambda: self._is_empty(node), deadline_s - self._clock.monotonic_s()):
-            await self._advance(Phase.WAIT)  # ten minutes have passed: another controller may act by now
+            await self._advance(Phase.WAIT)  # after the long wait, another controller may have taken over
             await self._update(node, lambda now: now.availability == "active", availability="active")
             await self._moves.end(node)
             raise RejectedError(
@@ -398,8 +402,7 @@ class Departure:
         await self._await_moves(node, slots, deadline_s)
 
     async def _move_first(self, node: Node, wait_s: float) -> None:
-        """Let replicas start elsewhere before they stop here, where that can be (semantics.md N14). What is not through
-        in time leaves by the drain."""
+        """Start replicas elsewhere before stopping them here. The drain moves the rest (semantics.md N14)."""
         end_s = self._clock.monotonic_s() + wait_s
         if not await self._comes_true(lambda: self._moves.may_begin(node), wait_s):
             return
@@ -415,8 +418,10 @@ class Departure:
         return moving(tasks, again=node.availability == "drain")
 
     async def _await_moves(self, node: Node, slots: frozenset[Slot], deadline_s: float) -> None:
-        """Until what ran here serves elsewhere: only then may the next node be drained (N15). Where that does not come
-        about in time it is not this node that is missing for it."""
+        """Wait until the node's replicas run elsewhere, so that the next drain is safe (semantics.md N15).
+
+        A timeout only logs a warning: keeping this node would not help.
+        """
         began_s = self._clock.monotonic_s()
 
         async def are_there() -> bool:
@@ -426,7 +431,7 @@ class Departure:
             log.warning("some replicas of a drained node are not running elsewhere yet", node=node.hostname)
 
     async def _is_empty(self, node: Node) -> bool:
-        """A node that went down, or left, has nothing that could be waited for."""
+        """A node that is down or has left counts as empty."""
         now = await self._read(node)
         if now is None or now.state == "down":
             return True
@@ -434,7 +439,7 @@ class Departure:
         return not any(task.state in _LIVE for task in tasks)
 
     async def _demote(self, node: Node) -> None:
-        """A manager leaves the raft before its machine goes; the engine itself guards the quorum (semantics.md 4.1)."""
+        """Take a manager out of Raft before it is destroyed. The engine guards the quorum (semantics.md 4.1)."""
         now = await self._read(node)
         if now is None or (now.role != "manager" and not now.reachability):
             return
@@ -458,7 +463,7 @@ class Departure:
         return now is None or not now.reachability
 
     async def _comes_true(self, condition: Callable[[], Awaitable[bool]], within_s: float) -> bool:
-        """Whether it becomes true in time. A Swarm that is electing a leader meanwhile is asked again."""
+        """Poll until the condition holds, or return False on timeout. Retry during leader elections."""
         deadline_s = self._clock.monotonic_s() + within_s
         while True:
             try:

@@ -1,4 +1,8 @@
-"""Its properties and init script."""
+"""Properties and Init script of the flavor `swarm`. No I/O.
+
+The script is safe to rerun, and needs only a POSIX shell, grep, sed and the Docker client. It contains a join token,
+which grants access to the Swarm. Never store or log the script, and never let it print the token or trace commands.
+"""
 
 import ipaddress
 import re
@@ -18,14 +22,14 @@ from skep.plugins.flavors.vanilla import AttachmentProperties, attachment_faults
 from skep.specs.go_json import Decode, check_types, text, without_nulls
 from skep.specs.schema import Properties, read
 
-# --- What the swarm flavor may be told, and what is wrong with it.
+# --- Properties
 
 MANAGER_COUNTS = (1, 3, 5, 7)
-"""A majority needs an odd number, and more than seven only slow the raft down (semantics.md N1)."""
+"""An even count adds no fault tolerance, and more than seven managers slow Raft down (semantics.md N1)."""
 
 UNRECOGNIZED = Fault("Unrecognized node Type")
 WRONG_COUNT = Fault("Must have 1, 3, or 5 manager logical IDs")
-"""InfraKit's words for its own cases (infrakit-compat.md 4.1). Seven are taken all the same."""
+"""InfraKit's error texts. skep also accepts seven managers (infrakit-compat.md 4.1)."""
 
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,127}")
 _VALUE = re.compile(r"[A-Za-z0-9._:/@+=, -]{0,255}")
@@ -33,12 +37,13 @@ _RESERVED = ("swarm-association-id", "skep.")
 
 
 class SwarmProperties(Properties):
-    """cluster: the one to join; empty means the only one for workers, and for managers the one of their own group.
+    """Properties of the flavor `swarm`.
 
-    docker_restart_command: how the engine takes up new labels; empty means that it is told to reload.
-    host: the URL of a manager's engine, for a Swarm that skep did not make.
-    init_script_template_url: what makes the script, instead of our own.
-    swarm_join_ip: the logical ID that founds the Swarm, where no controller chooses it (infrakit-compat.md 4.1).
+    cluster: the cluster to join. Defaults to the only cluster for workers, and to their own group's for managers.
+    docker_restart_command: makes the engine load new labels. Defaults to a reload.
+    host: the URL of a manager's engine, for a Swarm that skep did not create.
+    init_script_template_url: a template that replaces the built-in script.
+    swarm_join_ip: the logical ID of the first manager, if no controller picks it (infrakit-compat.md 4.1).
     """
 
     type: Literal["manager", "worker"]
@@ -67,8 +72,10 @@ _ZEROS = {"EngineLabels": RawJson(b'""'), "Attachments": RawJson(b"[]")}
 
 @lru_cache(maxsize=1024)
 def read_swarm(properties: RawJson, lenient: bool = False) -> SwarmProperties:
-    """Read once: every turn of every key asks for those of all groups. A fault of Type, and types that are wrong, have
-    InfraKit's words if read leniently."""
+    """Parse the properties. Cached, because every reconcile reads the properties of all groups.
+
+    `lenient` uses InfraKit's error texts for an invalid Type and for wrong JSON types.
+    """
     if lenient:
         check_types(properties, "schema", _TYPES)
         properties = without_nulls(properties, _ZEROS)
@@ -81,7 +88,7 @@ def read_swarm(properties: RawJson, lenient: bool = False) -> SwarmProperties:
 
 
 def check_allocation(wanted: SwarmProperties, allocation: Allocation, lenient: bool = False) -> None:
-    """Raise InvalidError with all that is wrong between the properties and the group's allocation."""
+    """Raise InvalidError with all conflicts between the properties and the group's allocation."""
     attachments = attachment_faults(wanted.attachments, allocation.logical_ids, lenient)
     faults = [*_logical_id_faults(allocation), *attachments]
     if wanted.role is Role.MANAGER:
@@ -128,7 +135,7 @@ def _label_faults(name: str, value: str, path: str) -> Iterator[Fault]:
 
 
 def check_labels(labels: Mapping[str, str]) -> None:
-    """RejectedError for a value that the script can't hold: IDs of groups and tags come as anybody wrote them."""
+    """Raise RejectedError for a value that is unsafe in the script. Group IDs and tags are user input."""
     for name, value in labels.items():
         if not _is_plain(value):
             raise RejectedError(
@@ -138,26 +145,22 @@ def check_labels(labels: Mapping[str, str]) -> None:
 
 
 def _is_plain(value: str) -> bool:
-    """What needs no quoting in JSON, in sed and within a shell's single quotes."""
+    """Whether the value needs no escaping in JSON, in sed or in a shell's single quotes."""
     return _VALUE.fullmatch(value) is not None
 
 
-# --- The Init script that brings an engine into a Swarm: text from values, no I/O.
-#
-# It runs on the machine, again after a failure if need be, with nothing but a POSIX shell, grep, sed and docker's
-# client. It holds a join token: whoever stores or logs it gives the Swarm away, so it never prints one and never
-# traces.
+# --- Init script
 
 RELOAD_ENGINE = """wait_for 120 answers
 kill -HUP "$(cat /var/run/docker.pid)\""""
-"""Engines reload their labels on HUP. One that is still starting would die of it, so it has to answer first."""
+"""Engines reload their labels on HUP. The signal kills a starting engine, so wait until it responds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """How an engine comes into the Swarm: through one of `managers` (address:port), or by founding it if none is given.
+    """The `managers` (address:port) to join through. Without any, the engine initialises the Swarm.
 
-    `logical_id` is advertised if it is an IP address; the engine chooses one else.
+    `logical_id` is advertised if it is an IP address. Otherwise the engine chooses an address.
     """
 
     logical_id: str | None = None
@@ -166,7 +169,7 @@ class Way:
 
 
 def init_script(labels: Mapping[str, str], proof: str, restart: str, way: Way, prefix: str = "") -> str:
-    """The whole script. `proof` is the label that shows that the engine has taken up all of them."""
+    """Return the Init script. It waits for the label `proof` to confirm that the engine has loaded all labels."""
     parts = [
         _head(prefix),
         _FUNCTIONS.replace("PROOF", shlex.quote(f'"{proof}={labels[proof]}"')),
@@ -184,7 +187,7 @@ def _head(prefix: str) -> str:
 
 
 def _indented(text: str) -> str:
-    """As it is written if it has several lines of its own: a here document must not be moved."""
+    """Indent the text, unless it contains a here document, which indentation would break."""
     return text if "<<" in text else "\n".join(f"    {line}" for line in text.splitlines())
 
 
@@ -225,7 +228,7 @@ def _labels(labels: Mapping[str, str]) -> str:
     return f"labels='{entries}'\nnames='{names}'\n"
 
 
-# A JSON text has no line breaks inside its strings, so they can all be blanks for sed.
+# JSON strings contain no raw line breaks, so the file can be joined into one line for sed.
 _TAKE_UP = r"""# Other settings and labels of the file stay; labels of the same name are replaced.
 write_labels() {
     mkdir -p /etc/docker
@@ -248,7 +251,7 @@ labelled || {
 """
 
 
-# Arguments of programs can be read by every user of the host: the shell writes the request itself.
+# Every local user can read command arguments, so the shell sends the token in an API request instead.
 _JOIN = r"""
 # join ADDRESS: through the engine's API. A docker client before 18.09 has no way there but its own command.
 join() {
@@ -273,12 +276,12 @@ join() {
 def _enter(way: Way) -> str:
     address = way.logical_id if way.logical_id and _is_address(way.logical_id) else ""
     if not way.managers:
-        # It prints a join token.
+        # Discard the output, which contains a join token.
         advertise = ["--advertise-addr", address] if address else []
         return f"joined ||\n    {shlex.join(['docker', 'swarm', 'init', *advertise])} > /dev/null\n"
     values = f"token={shlex.quote(way.token)}\nadvertise={shlex.quote(address)}\n\n"
     joins = [f"join {shlex.quote(manager)}" for manager in way.managers]
-    # A join that runs into its time limit goes on in the background.
+    # A join that times out continues in the background.
     return values + _JOIN + "\n" + " ||\n    ".join(["joined", *joins, "wait_for 60 joined"]) + "\n"
 
 

@@ -1,4 +1,7 @@
-"""Flavor `vanilla`, attachments."""
+"""Flavor `vanilla`: adds Init, tags and attachments as written (infrakit-compat.md 4.2).
+
+Attachments, such as disks, outlive their machine. They are keyed by logical ID, or by `*` for every machine.
+"""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,7 +20,7 @@ from skep.ports import Advance, DrainRequest, Fetch
 from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
 from skep.specs.schema import Properties, read
 
-# --- Attachments as flavors take them: disks and the like that outlive the machine, by logical ID or `*` for every one.
+# --- Attachments, also used by the flavor `swarm`
 
 EVERY = "*"
 
@@ -33,9 +36,9 @@ Attachments = Mapping[str, Sequence[AttachmentProperties]]
 
 
 def attachment_faults(attachments: Attachments, logical_ids: Sequence[str], lenient: bool = False) -> Iterator[Fault]:
-    """What is wrong with them for a group of these logical IDs (infrakit-compat.md 4.1).
+    """Validate attachments against the group's logical IDs (infrakit-compat.md 4.1).
 
-    `lenient`: what InfraKit has a text for is told as it does, without a path.
+    `lenient` reports InfraKit's error texts without a path, as InfraKit does.
     """
     for logical_id, items in attachments.items():
         path = f"Attachments.{logical_id}"
@@ -53,19 +56,19 @@ def attachment_faults(attachments: Attachments, logical_ids: Sequence[str], leni
 
 
 def attachments_of(attachments: Attachments, logical_id: str | None) -> tuple[Attachment, ...]:
-    """Those of every member, then those of this one."""
+    """Return the attachments for `*`, followed by the member's own."""
     items = [*attachments.get(EVERY, ()), *attachments.get(logical_id or "", ())]
     return tuple(Attachment(item.id, item.type) for item in items)
 
 
-# --- Flavor vanilla: Init, tags and attachments as written, and nothing known of what runs (infrakit-compat.md 4.2).
+# --- Plugin
 
 _TYPES: Mapping[str, Decode] = {"Init": texts, "Tags": text_map}
 _ZEROS = {"Init": RawJson(b'""'), "Tags": RawJson(b'""'), "Attachments": RawJson(b"[]")}
 
 
 class VanillaProperties(Properties):
-    """`Init` are lines of a script, run after those that the spec has already; a template takes their place."""
+    """`Init` lists script lines that run after the spec's existing Init. A template can replace them."""
 
     init: tuple[str, ...] = ()
     init_script_template_url: str = ""
@@ -79,10 +82,10 @@ class VanillaProperties(Properties):
 
 
 class VanillaFlavor:
-    """Every machine that there is counts as healthy, and leaves without ceremony."""
+    """Reports every existing machine as healthy. Draining does nothing."""
 
     def __init__(self, fetch: Fetch | None = None, *, lenient: bool = False) -> None:
-        """`lenient`: as over InfraKit's wire, fields that are not known are ignored, and faults have its words."""
+        """`lenient` ignores unknown fields and uses InfraKit's error texts."""
         self._fetch = fetch
         self._lenient = lenient
 
@@ -120,7 +123,7 @@ class VanillaFlavor:
 
 @lru_cache(maxsize=1024)
 def _wanted(properties: RawJson, lenient: bool) -> VanillaProperties:
-    """Read once for all machines of a group."""
+    """Parse once for all machines of a group."""
     if lenient:
         check_types(properties, "Spec", _TYPES)
         properties = without_nulls(properties, _ZEROS)

@@ -17,24 +17,24 @@ from skep.specs.schema import Properties, read
 
 UNRECOGNIZED = Fault("Unrecognized node Type")
 NO_ADDRESSES = Fault("IP addresses are required as LogicalIDs for a ZooKeeper ensemble")
-"""InfraKit's words for its own cases."""
+"""InfraKit's error texts."""
 
 MEMBERS_MAX = 255
 """ZooKeeper's own limit: an ID is a number from 1 to 255."""
 
 
 class ZookeeperProperties(Properties):
-    """use_docker: run it in a container of the image `zookeeper`, not from the distribution's package."""
+    """`use_docker` runs the image `zookeeper` instead of installing the distribution's package."""
 
     type: Literal["member"]
     use_docker: bool = False
 
 
 class ZookeeperFlavor:
-    """Every machine that there is counts as healthy, and leaves without ceremony."""
+    """Reports every existing machine as healthy. Draining does nothing."""
 
     def __init__(self, *, lenient: bool = False) -> None:
-        """`lenient`: as over InfraKit's wire, fields that are not known are ignored, and faults have its words."""
+        """`lenient` ignores unknown fields and uses InfraKit's error texts."""
         self._lenient = lenient
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
@@ -44,7 +44,7 @@ class ZookeeperFlavor:
             raise InvalidError(faults)
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
-        """Members are numbered from 1 in the order of the logical IDs. An Init that is there comes first."""
+        """Members are numbered from 1 in the order of the logical IDs. An existing Init runs first."""
         wanted = _wanted(properties, self._lenient)
         if not spec.logical_id:
             raise RejectedError("Manager nodes require an assigned logical ID")
@@ -124,7 +124,7 @@ systemctl reload-or-restart zookeeper
 
 
 def _docker_script(members: Sequence[str], number: int) -> str:
-    """ZooKeeper 3.5 and newer want to be told the client port; a member binds its own entry to all addresses."""
+    """ZooKeeper 3.5 and newer require the client port. A member binds its own entry to all addresses."""
     servers = " ".join(
         f"server.{index}={'0.0.0.0' if index == number else _at(ip)}:2888:3888;2181"
         for index, ip in enumerate(members, 1)

@@ -1,4 +1,4 @@
-"""Its folder and lock."""
+"""The working folder of the plugin `terraform`: machine files, the lock and ownership checks."""
 
 import fcntl
 import grp
@@ -19,12 +19,12 @@ from skep.model.errors import RefusedError, UnavailableError
 from skep.plugins.terraform.resource import Machine, decoded, init_in
 from skep.ports import Clock
 
-# --- Tells whether other users could put files into a folder whose files a program runs, such as Terraform or Vagrant.
-
 
 def writable_by_others(folder: Path) -> str:
-    """Why other users can change the folder, empty when they can't. The folders above it count, since whoever may
-    rename a folder can replace it; one that does not exist yet will be made with mode 0700."""
+    """Return why other users can change the folder, or "".
+
+    Parent folders count, because write access there allows replacing it. A missing folder will get mode 0700.
+    """
     place = folder.resolve()
     while not place.exists():
         place = place.parent
@@ -40,7 +40,7 @@ def writable_by_others(folder: Path) -> str:
 
 
 def _is_open_to_group(status: os.stat_result) -> bool:
-    """A group that has the user's name and no other member is the user alone, as Debian and others set users up."""
+    """Whether others can write through the group. A user's private group, as on Debian, does not count."""
     if not status.st_mode & stat.S_IWGRP:
         return False
     with suppress(KeyError):
@@ -49,14 +49,12 @@ def _is_open_to_group(status: os.stat_result) -> bool:
     return True
 
 
-# --- The folder of the plugin `terraform`: a file for each machine, the lock, and what of it Terraform would trust.
-
 log = structlog.get_logger()
 
 _SUFFIX, _GOING = ".tf.json", ".tf.json.going"
 NAME = re.compile(r"instance-[A-Za-z0-9_-]+")
 _READ = re.compile(r".*\.(tf|tofu)(\.json)?|.*\.tfvars(\.json)?|\.terraform.*|terraform\.tfstate.*|\.skep-terraform")
-"""Names of what Terraform reads: it runs what it finds there, and the plan that lies in our own folder."""
+"""Files that Terraform reads and may run, including the folder with skep's plans."""
 
 _PLAN = "plan-"
 
@@ -64,13 +62,13 @@ _BASE = "skep.tf.json"
 _BASE_TEXT = b'{"//":"Terraform plans nothing in a folder without a file, not even the removal of the last machine."}\n'
 
 LOCK_WAIT_S = 3600.0
-"""As long as an apply of another process may take."""
+"""Long enough for another process's apply."""
 LOCK_POLL_S = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class Kept:
-    """A machine of a file. `going`: it is being removed, and Terraform does not read its file any more."""
+    """A machine's file. `going` means that the machine is being destroyed and the file is hidden from Terraform."""
 
     machine: Machine
     created_s: float
@@ -84,7 +82,7 @@ class _Known:
 
 
 class TerraformFolder:
-    """Files are 0600 and appear whole or not at all; a folder that is made is 0700. Calls block, and are short."""
+    """Stores machine files atomically with mode 0600. New folders have mode 0700. Calls block briefly."""
 
     def __init__(self, path: Path, clock: Clock) -> None:
         self.path = path
@@ -93,7 +91,7 @@ class TerraformFolder:
         self._known: dict[str, _Known] = {}
 
     def machines(self) -> dict[str, Kept]:
-        """By name; files that are no machines are passed over, with a warning when they change. UnavailableError."""
+        """Return machines by name, or raise UnavailableError. Invalid files are skipped and logged once per change."""
         try:
             entries = sorted(os.scandir(self.path), key=lambda entry: entry.name)
         except FileNotFoundError:
@@ -110,7 +108,7 @@ class TerraformFolder:
         return {kept.machine.name: kept for _, kept in sorted(found, key=lambda item: not item[1].going)}
 
     def find(self, name: str) -> Kept | None:
-        """One machine, as its file says now."""
+        """Read one machine from its file."""
         for suffix in (_SUFFIX, _GOING):
             file = f"{name}{suffix}"
             with suppress(FileNotFoundError):
@@ -134,7 +132,7 @@ class TerraformFolder:
         return _Known(mark, Kept(machine, status.st_mtime, file.name.endswith(_GOING)))
 
     def init_of(self, name: str) -> str:
-        """What a machine is told to run; empty where nobody knows."""
+        """Return the machine's Init, or "" if it is unknown."""
         kept = self.find(name)
         if kept is None:
             return ""
@@ -143,7 +141,7 @@ class TerraformFolder:
         return ""
 
     def write(self, name: str, text: bytes) -> None:
-        """The file of a machine that shall be."""
+        """Write a machine's file, and cancel any pending removal."""
         self._write(f"{name}{_SUFFIX}", text)
         (self.path / f"{name}{_GOING}").unlink(missing_ok=True)
 
@@ -157,31 +155,31 @@ class TerraformFolder:
                 file.write(text)
             fresh.replace(self.path / name)
         finally:
-            fresh.unlink(missing_ok=True)  # where the disk is full
+            fresh.unlink(missing_ok=True)  # left behind on a full disk
 
     def set_going(self, name: str) -> None:
-        """Take the file out of Terraform's sight and keep it until the machine is gone."""
+        """Hide the file from Terraform, but keep it until the machine is destroyed."""
         with suppress(FileNotFoundError):
             (self.path / f"{name}{_SUFFIX}").replace(self.path / f"{name}{_GOING}")
 
     def forget(self, name: str) -> None:
-        """The machine is not there any more."""
+        """Remove the files of a destroyed machine."""
         for suffix in (_SUFFIX, _GOING):
             (self.path / f"{name}{suffix}").unlink(missing_ok=True)
 
     @staticmethod
     def file_of(name: str) -> str:
-        """How Terraform calls the file in what it tells."""
+        """Return the file's name as it appears in Terraform's diagnostics."""
         return f"{name}{_SUFFIX}"
 
     def make_ready(self) -> None:
-        """So that Terraform can plan in it; RefusedError as `check_owners`."""
+        """Check ownership, and write the base file that Terraform needs to plan."""
         self.check_owners()
         if not (self.path / _BASE).exists():
             self._write(_BASE, _BASE_TEXT)
 
     def check_owners(self) -> None:
-        """RefusedError where another user has put, or could put, files there that Terraform would run."""
+        """Raise RefusedError if another user has added, or could add, files that Terraform would run."""
         if why := writable_by_others(self.path):
             raise RefusedError(
                 f"{why}, and Terraform would run what they put into {self.path}: choose a folder of your own with "
@@ -195,9 +193,9 @@ class TerraformFolder:
 
     @asynccontextmanager
     async def locked(self) -> AsyncIterator[int]:
-        """The descriptor of a lock that one process holds at a time, with the programs that inherit it.
+        """Take the exclusive lock and yield its descriptor, which child processes can inherit.
 
-        What processes that were killed left is removed: with the lock, nobody is at work on it.
+        Plans left by killed processes are removed, which is safe under the lock.
         """
         self._made(self.path)
         self.check_owners()
@@ -226,11 +224,11 @@ class TerraformFolder:
             await self._clock.sleep(LOCK_POLL_S)
 
     async def take_along(self, before: Path) -> None:
-        """Move this user's machines, state and configuration here from the folder that was the default before.
+        """Move this user's machines, state and configuration here from the former default folder.
 
-        Does nothing where this folder has machines, or the other one has none of this user. An apply that
-        still runs there is waited for. Files appear here all at once; only then are they removed there.
-        RefusedError if this folder holds other files: without the move, all machines would be made again.
+        Do nothing if this folder has machines or the old one has none. Wait for any apply that still runs there. Files
+        appear here atomically before they are removed there. Raise RefusedError if this folder holds other files,
+        because skipping the move would recreate all machines.
         """
         if _has_machines(self.path) or not _has_machines(before):
             return
@@ -257,13 +255,13 @@ class TerraformFolder:
         log.info("moved Terraform's files to a folder of their own", before=str(before), now=str(self.path))
 
     def _clear(self) -> None:
-        """Plans: they hold what machines are given."""
+        """Remove leftover plans, which contain Init scripts."""
         for plan in self._own.glob(f"{_PLAN}*"):
             shutil.rmtree(plan, ignore_errors=True)
 
     @contextmanager
     def plan_file(self) -> Iterator[Path]:
-        """Where a plan goes, for as long as it is needed: it holds what machines are given."""
+        """Yield a temporary path for a plan. It is removed afterwards, because plans contain Init scripts."""
         self._made(self._own)
         folder = tempfile.mkdtemp(prefix=_PLAN, dir=self._own)
         try:
@@ -279,7 +277,7 @@ class TerraformFolder:
 
 
 def names_of_others(entries: Iterable[os.DirEntry[str]]) -> list[str]:
-    """Of what neither root nor we own. What is gone since it was listed, such as Terraform's own lock, is nobody's."""
+    """Return the entries owned by neither root nor this user. Skip vanished ones, such as Terraform's lock."""
     trusted = {0, os.geteuid()}
     strange = []
     for entry in entries:
@@ -290,7 +288,7 @@ def names_of_others(entries: Iterable[os.DirEntry[str]]) -> list[str]:
 
 
 def _has_machines(folder: Path) -> bool:
-    """Whether files of machines lie there that this user owns."""
+    """Whether the folder contains machine files that this user owns."""
     with suppress(OSError):
         return any(_is_machine(entry.name) and _is_ours(entry) for entry in os.scandir(folder))
     return False
@@ -302,7 +300,7 @@ def _is_machine(file: str) -> bool:
 
 
 def _is_ours(entry: os.DirEntry[str]) -> bool:
-    """Whether Terraform or this plugin reads it, and this user made it."""
+    """Whether this user owns the entry, and Terraform or this plugin reads it."""
     with suppress(FileNotFoundError):
         is_read = _READ.fullmatch(entry.name) or _is_machine(entry.name)
         return bool(is_read) and entry.stat(follow_symlinks=False).st_uid == os.geteuid()
@@ -310,7 +308,7 @@ def _is_ours(entry: os.DirEntry[str]) -> bool:
 
 
 def _copy(source: Path, target: Path) -> None:
-    """With its times: the age of a machine is that of its file."""
+    """Copy with timestamps, because a machine's age comes from its file."""
     if source.is_dir() and not source.is_symlink():
         shutil.copytree(source, target, symlinks=True)
     else:

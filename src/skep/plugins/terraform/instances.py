@@ -1,4 +1,8 @@
-"""Instance plugin `terraform`."""
+"""Instance plugin `terraform`: each machine is a Terraform or OpenTofu resource in its own file.
+
+Concurrent requests share one plan and one apply, and each gets its own result. Unlike in InfraKit, names do not
+collide, applies do not loop forever, and logical IDs are read back (infrakit-compat.md 5.3, 7: 16, 20, 21).
+"""
 
 import asyncio
 import re
@@ -31,14 +35,14 @@ from skep.ports import Clock
 from skep.specs.redaction import redacted
 from skep.specs.schema import Properties, RawProperties, read
 
-# --- Many machines made and removed by one plan and one apply, each with an answer of its own.
+# --- Batches
 
 _HARMLESS = frozenset({"noop", "no-op", "read", "move"})
-"""What a plan may do with resources that are no machines of ours."""
+"""Actions that a plan may take on resources outside the batch."""
 
 
 class Act(StrEnum):
-    """What a job asks for. FINISH is whatever an earlier process has begun with the machine."""
+    """A job's operation. FINISH resumes the operation that an earlier process began."""
 
     MAKE = "make"
     REMOVE = "remove"
@@ -47,7 +51,7 @@ class Act(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """One machine; `wanted` and `spec` are there when it is to be made."""
+    """An operation on one machine. `wanted` and `spec` are set for MAKE."""
 
     act: Act
     name: str
@@ -56,10 +60,10 @@ class Job:
 
 
 Answers = dict[str, SkepError | None]
-"""By name of the machine; None is success."""
+"""Results by machine name. None is success."""
 
 Work = Mapping[str, Job]
-"""By address of the resource that Terraform has to look at."""
+"""Jobs by target resource address."""
 
 
 class Batches:
@@ -69,7 +73,7 @@ class Batches:
         self._folder, self._program, self._state = folder, program, state
 
     async def carry_out(self, jobs: Sequence[Job]) -> Answers:
-        """An answer for each; a SkepError is for all of them. Holds the folder's lock meanwhile."""
+        """Run the jobs under the folder's lock and return each result. A raised SkepError applies to all jobs."""
         async with self._folder.locked() as lock:
             self._folder.make_ready()
             self._state.forget()
@@ -91,7 +95,7 @@ class Batches:
         return answers
 
     def _prepared(self, job: Job, before: States) -> str:
-        """Bring the machine's file to where it belongs; what Terraform has to look at, empty for nothing."""
+        """Update the machine's file. Return the address to target, or "" if Terraform has nothing to do."""
         kept = self._folder.find(job.name)
         if job.wanted is not None:
             address = f"{job.wanted.type}.{job.name}"
@@ -109,13 +113,13 @@ class Batches:
 
 
 def _address_of(name: str, states: States) -> str:
-    """Of a machine that has no file here and is known from the state; empty where there is none."""
+    """Look up the address of a machine without a file in the state, or return ""."""
     return next((address for address, found in states.items() if found.machine and found.machine.name == name), "")
 
 
 @dataclass(frozen=True, slots=True)
 class _Round:
-    """The work of one lock. `before`: what was in the state when it was taken."""
+    """The work done under one lock. `before` is the state when the lock was taken."""
 
     folder: TerraformFolder
     program: TerraformProgram
@@ -124,7 +128,7 @@ class _Round:
     lock: int
 
     async def run(self, work: Work) -> Answers:
-        """Plan, leave out whom the plan's errors blame, apply, and look at what is there then."""
+        """Plan, drop the jobs that caused plan errors, apply, and check the resulting state."""
         with self.folder.plan_file() as file:
             plan = await self._planned(list(work), file)
             if not plan.ok:
@@ -136,7 +140,7 @@ class _Round:
         return await self._settled(work, applied)
 
     async def _planned(self, targets: Sequence[str], file: Path) -> Outcome:
-        """With `init` where it is needed: at first, and for a provider that is new."""
+        """Plan, running `init` if needed: on first use and for a new provider."""
         plan = await self.program.plan(targets, file, self.lock)
         if plan.ok or not plan.needs_init:
             return plan
@@ -150,7 +154,7 @@ class _Round:
         return answers | (await self.run(rest) if rest else {})
 
     async def _without_strangers(self, work: Work, strangers: Mapping[str, str]) -> Answers:
-        """Whose machine it is that needs them is found by halving."""
+        """Bisect the batch to find the machines that would change unrelated resources."""
         if len(work) > 1:
             items = list(work.items())
             half = len(items) // 2
@@ -170,13 +174,13 @@ class _Round:
             return plan
         try:
             return await self.program.apply(file, self.lock)
-        except UnavailableError as error:  # interrupted: what it made until then is in the state
+        except UnavailableError as error:  # interrupted: the state records the partial result
             return Outcome(False, (Diagnostic(str(error)),))
         finally:
             self.state.forget()
 
     async def _settled(self, work: Work, applied: Outcome) -> Answers:
-        """By what is in the state. What was made halfway is removed again."""
+        """Derive the results from the state, and destroy half-created resources."""
         after = await self.state.read(locked=True)
         there = {a for a in work if a in after and not after[a].is_tainted}
         answers: Answers = {}
@@ -193,7 +197,7 @@ class _Round:
         return {job.name: None for job in work.values()} | answers
 
     def _is_wanted(self, job: Job) -> bool:
-        """Whether it shall be there in the end."""
+        """Whether the machine should exist after the job."""
         kept = self.folder.find(job.name)
         return job.act is not Act.REMOVE and kept is not None and not kept.going
 
@@ -208,7 +212,7 @@ class _Round:
         return answers
 
     def _withdraw(self, job: Job, *, is_there: bool) -> None:
-        """A machine that could not be made leaves no file, unless something of it is there."""
+        """Remove the file of a machine that failed to be created, unless its resource partly exists."""
         if job.act is Act.MAKE:
             self.folder.set_going(job.name)
             if not is_there:
@@ -219,7 +223,7 @@ class _Round:
 
 
 def _errors_of(outcome: Outcome, address: str, name: str) -> list[Diagnostic]:
-    """Those that blame this machine: by its address, its file, or a provider that only its kind of resource needs."""
+    """Return the errors that name this machine's address, file or provider."""
     provider = address.partition("_")[0]
     return [
         error
@@ -234,25 +238,21 @@ def _names_provider(error: Diagnostic, provider: str) -> bool:
     return re.search(rf"/{re.escape(provider)}\b", f"{error.summary} {error.detail}") is not None
 
 
-# --- Instance plugin `terraform`: a machine is a resource in a file of its own (infrakit-compat.md 5.3).
-#
-# For all that Terraform or OpenTofu have a provider for. What InfraKit's did wrong and this one does not: names
-# collided within a second, an apply without end, logical IDs that were never read back (infrakit-compat.md 5.3, 7: 16,
-# 20, 21).
+# --- Plugin
 
 log = structlog.get_logger()
 
 GATHER_S = 0.05
-"""What is asked for within this time is one apply: a group asks for its machines at the same moment."""
+"""Requests within this window share one apply. A group requests its machines all at once."""
 FINISH_PAUSE_S = 60.0
 FINISH_PAUSE_MAX_S = 3600.0
-"""What an earlier process has begun is tried again, ever less often: each try asks the cloud."""
+"""Back-off for resuming unfinished operations, because each attempt calls the cloud."""
 
 _TYPE = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 
 
 class _Terraform(Properties):
-    """Both are required; what is missing is told in InfraKit's words."""
+    """Both fields are required. `wanted_of` reports missing ones with InfraKit's error texts."""
 
     type: str = ""
     value: RawProperties = "null"
@@ -265,7 +265,7 @@ class _Asked:
 
 
 class TerraformInstances:
-    """Implements ports.InstancePlugin. One worker carries out what is asked for, as much as there is at once."""
+    """Implements ports.InstancePlugin. A single worker runs all queued jobs as one batch."""
 
     def __init__(
         self,
@@ -277,8 +277,10 @@ class TerraformInstances:
         lenient: bool = False,
         timeouts: Timeouts = DEFAULT_TIMEOUTS,
     ) -> None:
-        """program: the path of terraform or tofu. The folder is a root module, and may hold files of the user's:
-        providers, a backend, networks. lenient: unknown properties are ignored, as over InfraKit's wire."""
+        """`program` is the path of terraform or tofu. `lenient` ignores unknown properties, as InfraKit does.
+
+        The folder is a root module. It may contain the user's providers, backend and networks.
+        """
         self._lenient = lenient
         self._folder, self._clock = TerraformFolder(folder, clock), clock
         commands = TerraformProgram(program, folder, environ, timeouts)
@@ -293,19 +295,19 @@ class TerraformInstances:
         wanted_of(properties, lenient=self._lenient)
 
     async def provision(self, spec: InstanceSpec) -> str:
-        """Returns when the resource is in the state. RejectedError has the end of what Terraform said."""
+        """Return once the resource is in the state. RejectedError contains the end of Terraform's errors."""
         wanted = wanted_of(spec.properties, lenient=self._lenient)
         name = numbered_name("instance", spec.tags.get(REQUEST_TAG, ""))
         await self._ask(Job(Act.MAKE, name, wanted, spec))
         return name
 
     async def destroy(self, instance: str) -> None:
-        """A machine that could not be removed stays listed. What can't be the name of one is none."""
+        """A machine that could not be destroyed stays listed. Invalid names are ignored."""
         if NAME.fullmatch(instance):
             await self._ask(Job(Act.REMOVE, instance))
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        """From the files, and from the state for what is in it. Nothing that runs is waited for."""
+        """List machines from the files and the state, without waiting for a running apply."""
         kept, states = self._folder.machines(), await self._state.read()
         self._failures = {name: text for name, text in self._failures.items() if name in kept}
         found = [self._description(item, states.get(item.machine.address)) for item in kept.values()]
@@ -321,7 +323,7 @@ class TerraformInstances:
         return InstanceDescription(machine.name, machine.logical_id, machine.tags, life, kept.created_s, detail)
 
     async def finish(self) -> None:
-        """Until cancelled: complete what is in files and not in the state, and remove what is half removed."""
+        """Resume interrupted creates and destroys periodically, until cancelled."""
         pause_s = FINISH_PAUSE_S
         while True:
             try:
@@ -336,16 +338,16 @@ class TerraformInstances:
             await self._clock.sleep(pause_s)
 
     async def _finished(self) -> bool:
-        """Whether nothing is left undone."""
+        """Resume unfinished operations, and return whether all succeeded."""
         kept, states = self._folder.machines(), await self._state.read()
         undone = [name for name, item in kept.items() if name not in self._last and _is_undone(item, states)]
         answers = await asyncio.gather(*(self._ask(Job(Act.FINISH, name)) for name in undone), return_exceptions=True)
         return not any(answers)
 
-    # --- the worker -----------------------------------------------------------------------------------------------
+    # --- Worker
 
     async def _ask(self, job: Job) -> None:
-        """Until it is done; whoever asks for what was asked for last shares its answer."""
+        """Queue a job and wait for it. A repeat of the machine's latest job shares that job's result."""
         asked = self._last.get(job.name)
         if asked is None or asked.job.act is not job.act:
             asked = self._last[job.name] = _Asked(job, asyncio.get_running_loop().create_future())
@@ -364,7 +366,7 @@ class TerraformInstances:
             self._worker = None
 
     def _batch(self) -> dict[str, _Asked]:
-        """All that waits, but for what was asked of the same machine later."""
+        """Take each machine's oldest job from the queue."""
         batch: dict[str, _Asked] = {}
         for asked in self._waiting:
             batch.setdefault(asked.job.name, asked)
@@ -397,7 +399,7 @@ class TerraformInstances:
 
 
 def wanted_of(properties: RawJson, *, lenient: bool = False) -> Wanted:
-    """InvalidError in InfraKit's words: `no-properties`, `no-resource-type:…`, `no-value:…`."""
+    """Parse the properties. InvalidError uses InfraKit's texts: `no-properties`, `no-resource-type:…`, `no-value:…`."""
     if properties.strip() == NULL:
         raise InvalidError([Fault("no-properties")])
     given = read(properties, _Terraform, lenient=lenient)
@@ -413,7 +415,7 @@ def wanted_of(properties: RawJson, *, lenient: bool = False) -> Wanted:
 
 
 def _object(text: str) -> dict[str, msgspec.Raw]:
-    """InvalidError for what is neither an object nor null."""
+    """Raise InvalidError unless the text is an object or null."""
     try:
         return msgspec.json.decode(text, type=dict[str, msgspec.Raw] | None) or {}
     except msgspec.DecodeError as error:
@@ -425,7 +427,7 @@ def _is_undone(kept: Kept, states: States) -> bool:
 
 
 def _elsewhere(there: InState) -> InstanceDescription | None:
-    """A machine whose file is on another host: the state and its tags are enough."""
+    """Describe a machine from its tags in the state, when its file is on another host."""
     if there.machine is None:
         return None
     life = Life.PENDING if there.is_tainted else Life.RUNNING

@@ -1,4 +1,7 @@
-"""Running terraform, reading its state."""
+"""Runs Terraform or OpenTofu, parses its output, and caches its state.
+
+Errors quote only a diagnostic's summary and detail. Its source snippet could show Init, which contains a join token.
+"""
 
 import asyncio
 import os
@@ -21,21 +24,19 @@ from skep.plugins.terraform.folder import TerraformFolder
 from skep.plugins.terraform.resource import Machine, of_state
 from skep.ports import Clock
 
-# --- Terraform's or OpenTofu's program: its commands, what they print, and how long they may take.
-#
-# Errors are told from the machine-readable output by their summary and detail alone: the snippets beside them show the
-# files, in which Init stands with its join token.
+# --- Commands
 
 PROGRAMS = ("terraform", "tofu")
 
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """How long commands may take once they move no more data.
+    """Idle timeouts of commands.
 
-    read_s: the state of a remote backend comes in seconds. plan_s: a plan asks the cloud for each machine. apply_s:
-    clouds take minutes for a machine, and ten are made at once.
-    end_s: after an interrupt Terraform waits for what it has begun, and writes its state.
+    read_s: a remote state arrives in seconds.
+    plan_s: a plan queries the cloud for each machine.
+    apply_s: a machine takes minutes, and ten are created at once.
+    end_s: after an interrupt, Terraform finishes running operations and writes its state.
     """
 
     read_s: float = 60.0
@@ -46,11 +47,11 @@ class Timeouts:
 
 DEFAULT_TIMEOUTS = Timeouts()
 STATE_LOCK_WAIT = "-lock-timeout=60s"
-"""A user's own apply in the same folder is waited for."""
+"""Wait for a user's own apply in the same folder."""
 
 DETAIL_CHARS_MAX = 600
 TEXT_CHARS_MAX = 2000
-"""Of an error: the end says what happened."""
+"""Length limits for errors. The end is kept, because it gives the cause."""
 
 _COLOR = re.compile(r"\x1b\[[0-9;]*m")
 _SNIPPET = re.compile(r"^[\s│|]*(\d+:|on .* line \d+).*$", re.MULTILINE)
@@ -64,7 +65,7 @@ class NotInitialisedError(UnavailableError):
 
 @dataclass(frozen=True, slots=True)
 class Diagnostic:
-    """An error as Terraform tells it. `address` and `file` are empty where it blames nobody."""
+    """A Terraform error. `address` and `file` are empty if it names no resource or file."""
 
     summary: str
     detail: str = ""
@@ -77,7 +78,7 @@ class Diagnostic:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How a command ended. `changes` are those that a plan makes: address to action."""
+    """A command's result. `changes` maps resource addresses to planned actions."""
 
     ok: bool
     errors: tuple[Diagnostic, ...] = ()
@@ -85,12 +86,12 @@ class Outcome:
 
     @property
     def text(self) -> str:
-        """All errors in words, the last of them if there are many."""
+        """All errors as one text, truncated at the start if too long."""
         return "; ".join(map(str, self.errors))[-TEXT_CHARS_MAX:]
 
     @property
     def needs_init(self) -> bool:
-        """Whether it failed for want of `init`."""
+        """Whether the command failed because `init` has not run."""
         return any(_NEEDS_INIT.search(f"{error.summary} {error.detail}") for error in self.errors)
 
 
@@ -122,7 +123,7 @@ class _Line(msgspec.Struct):
 
 
 def find_program(given: str, environ: Mapping[str, str]) -> str:
-    """The path of the program that was named, else of the first that is there. NotFoundError says what was tried."""
+    """Return the path of `given`, or by default of terraform or tofu. Raise NotFoundError if it is missing."""
     for name in (given,) if given else PROGRAMS:
         if path := shutil.which(name, path=environ.get("PATH", os.defpath)):
             return path
@@ -131,9 +132,9 @@ def find_program(given: str, environ: Mapping[str, str]) -> str:
 
 
 def environment(environ: Mapping[str, str]) -> dict[str, str]:
-    """What the program runs in: nothing that asks questions, looks for news, or logs what it is told.
+    """Return an environment without prompts, version checks or debug logs, which would contain the inputs.
 
-    A configuration file that is not there would be warned about in every answer.
+    TF_CLI_CONFIG_FILE is dropped if the file is missing, because every command would warn about it.
     """
     left_out = {"TF_LOG", "TF_LOG_CORE", "TF_LOG_PROVIDER"}
     if not Path(environ.get("TF_CLI_CONFIG_FILE", "/")).exists():
@@ -143,7 +144,7 @@ def environment(environ: Mapping[str, str]) -> dict[str, str]:
 
 
 class TerraformProgram:
-    """The commands of one folder. What they write is for its owner alone: the state holds what machines were given."""
+    """Runs commands in one folder. Their files are private to the user, because the state contains Init scripts."""
 
     def __init__(self, program: str, folder: Path, environ: Mapping[str, str], timeouts: Timeouts) -> None:
         self._program, self._folder, self._environ = program, folder, environment(environ)
@@ -154,20 +155,20 @@ class TerraformProgram:
         return await self._told(["init", "-input=false", "-no-color"], self._timeouts.plan_s, lock)
 
     async def plan(self, targets: Sequence[str], file: Path, lock: int) -> Outcome:
-        """What has to be done for these resources, into a file that `apply` takes."""
+        """Plan the changes to these resources, and save the plan for `apply`."""
         options = ["-input=false", "-no-color", "-json", STATE_LOCK_WAIT, f"-out={file}"]
         return await self._told(["plan", *options, *(f"-target={t}" for t in targets)], self._timeouts.plan_s, lock)
 
     async def apply(self, file: Path, lock: int) -> Outcome:
-        """Do what was planned. It goes on, and holds the lock, when this process ends before it."""
+        """Apply a plan. If this process exits first, the apply continues and keeps the lock."""
         options = ["-input=false", "-no-color", "-json", STATE_LOCK_WAIT]
         return await self._told(["apply", *options, str(file)], self._timeouts.apply_s, lock)
 
     async def state(self) -> bytes:
-        """The state as JSON, empty where there is none yet. Takes no lock, so that no apply holds it up.
+        """Return the state as JSON, or b"" if there is none. Takes no lock, so an apply cannot block it.
 
-        NotInitialisedError where `init` is missing. Unlike `show -json` this needs no provider, of which loading the
-        large ones takes seconds, and which may be the very thing that is missing.
+        Raise NotInitialisedError if `init` is needed. Unlike `show -json`, `state pull` loads no providers, which can
+        be slow or missing.
         """
         code, out, err = await self._run(["state", "pull"], self._timeouts.read_s)
         if code:
@@ -180,7 +181,7 @@ class TerraformProgram:
         return outcome(code, out, err)
 
     async def _run(self, arguments: Sequence[str], timeout_s: float, lock: int = -1) -> tuple[int, bytes, bytes]:
-        """Exit code and what was printed. Into files, for a pipe would break when this process ends."""
+        """Return the exit code and output. Output goes to files, because pipes break if this process exits."""
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
             process = self._start(arguments, out, err, lock)
             try:
@@ -198,7 +199,7 @@ class TerraformProgram:
 
     def _start(self, arguments: Sequence[str], out: BinaryIO, err: BinaryIO, lock: int) -> "subprocess.Popen[bytes]":
         try:
-            return subprocess.Popen(  # starting one takes a millisecond; that it ends is waited for elsewhere
+            return subprocess.Popen(  # blocks for only a millisecond; the exit is awaited separately
                 [self._program, *arguments],
                 cwd=self._folder,
                 env=self._environ,
@@ -214,7 +215,7 @@ class TerraformProgram:
 
 
 def outcome(code: int, out: bytes, err: bytes) -> Outcome:
-    """What a command's lines tell; where they tell of no error and it failed, the end of what it printed."""
+    """Parse a command's JSON lines. If it failed without a diagnostic, use the end of its output."""
     lines = [line for line in map(_line, out.splitlines()) if line is not None]
     told = [line.diagnostic for line in lines if line.diagnostic and line.diagnostic.severity == "error"]
     errors = [Diagnostic(d.summary, d.detail, d.address, d.range.filename if d.range else "") for d in told]
@@ -233,7 +234,7 @@ def _line(text: bytes) -> _Line | None:
 
 
 def _plain(text: bytes) -> str:
-    """The end of what it printed for people, on one line, without the lines of files that it shows."""
+    """Return the end of human-readable output on one line, without source snippets."""
     words = _SNIPPET.sub("", _BOX.sub("", _COLOR.sub("", text.decode(errors="replace"))))
     return " ".join(words.split())[-TEXT_CHARS_MAX:]
 
@@ -244,7 +245,7 @@ def _read(file: BinaryIO) -> bytes:
 
 
 async def _ended(process: "subprocess.Popen[bytes]") -> int:
-    """Waits without a thread. Python's own subprocess of asyncio kills its child when the loop ends."""
+    """Wait for the exit without a thread. An asyncio subprocess would be killed when the loop closes."""
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
     descriptor = os.pidfd_open(process.pid)
     loop.add_reader(descriptor, ended.set)
@@ -257,34 +258,34 @@ async def _ended(process: "subprocess.Popen[bytes]") -> int:
 
 
 async def _interrupted(process: "subprocess.Popen[bytes]", timeout_s: float) -> None:
-    """Ask it to end as a user does at the keyboard, and make it end if it does not."""
+    """Interrupt the process, and kill it if it does not exit in time."""
     process.send_signal(signal.SIGINT)
     try:
         async with asyncio.timeout(timeout_s):
             await _ended(process)
     except TimeoutError:
-        os.killpg(process.pid, signal.SIGKILL)  # with what it has started
+        os.killpg(process.pid, signal.SIGKILL)  # including its children
         await _ended(process)
 
 
-# --- What is in Terraform's state: read without its lock, and again only when it may have changed.
+# --- State
 
 REMOTE_TRUST_S = 10.0
-"""A state that is not in a file of this folder can change unseen: it is asked for again at every poll of a group."""
+"""Cache lifetime of a remote state. It can change unnoticed, so each poll of a group rereads it."""
 
 Mark = tuple[tuple[str, int, int], ...]
 
 
 @dataclass(frozen=True, slots=True)
 class InState:
-    """A resource that exists. `is_tainted`: making it failed halfway. `machine`: what its tags tell, if anything."""
+    """A resource in the state. `is_tainted`: its creation failed halfway. `machine`: decoded from its tags."""
 
     is_tainted: bool
     machine: Machine | None
 
 
 States = Mapping[str, InState]
-"""By address."""
+"""Resources by address."""
 
 
 class _Instance(msgspec.Struct):
@@ -305,7 +306,7 @@ class _State(msgspec.Struct):
 
 
 def parsed(text: bytes) -> dict[str, InState]:
-    """The resources of the root module, from a state of format 4. Of their attributes nothing but tags is kept."""
+    """Parse the root module's resources from a state of format 4. Tags are the only attributes kept."""
     resources = msgspec.json.decode(text, type=_State).resources if text.strip() else []
     return {
         f"{r.type}.{r.name}": InState(instance.status == "tainted", of_state(r.type, r.name, instance.attributes))
@@ -316,7 +317,7 @@ def parsed(text: bytes) -> dict[str, InState]:
 
 
 class TerraformState:
-    """The state of one folder."""
+    """Cache of one folder's state, reread only when it may have changed."""
 
     def __init__(self, program: TerraformProgram, folder: TerraformFolder, clock: Clock) -> None:
         self._program, self._folder, self._clock = program, folder, clock
@@ -326,9 +327,9 @@ class TerraformState:
         self._seen_s = 0.0
 
     async def read(self, *, locked: bool = False) -> States:
-        """As it is; the same reading for all who ask at once. UnavailableError while it can't be read.
+        """Return the current state, or raise UnavailableError. Concurrent callers share one read.
 
-        locked: the caller has the folder's lock. Others take it for an `init`, and for nothing else.
+        `locked` means that the caller holds the folder's lock. Otherwise the lock is taken only for `init`.
         """
         try:
             return await self._current()
@@ -345,7 +346,7 @@ class TerraformState:
         return self._seen
 
     async def _initialised(self, lock: int) -> States:
-        """Who had the lock before may have done it."""
+        """Run `init`, unless the previous lock holder already did."""
         with suppress(NotInitialisedError):
             return await self._current()
         self._folder.make_ready()
@@ -355,7 +356,7 @@ class TerraformState:
         return await self._current()
 
     def forget(self) -> None:
-        """It has changed."""
+        """Invalidate the cache."""
         self._mark = None
 
     def _is_current(self) -> bool:
@@ -370,12 +371,12 @@ class TerraformState:
         self._folder.check_owners()
         try:
             return parsed(await self._program.state())
-        except ValueError as error:  # no JSON, or no UTF-8
+        except ValueError as error:  # invalid JSON or UTF-8
             raise UnavailableError(f"could not read Terraform's state in {self._folder.path}: {error}") from error
 
 
 def _mark(folder: Path) -> Mark:
-    """Another one when a state in this folder, or which one is in use, may have changed."""
+    """Return a stamp that changes with any local state file or the selected workspace."""
     own = [folder / "terraform.tfstate", folder / ".terraform" / "environment"]
     files = [*own, *sorted(folder.glob("terraform.tfstate.d/*/terraform.tfstate"))]
     return tuple((str(file), *_stat(file)) for file in files)

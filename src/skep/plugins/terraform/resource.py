@@ -1,7 +1,7 @@
-"""A machine as a Terraform resource: the text of its file and back, and what it is in the state. Pure.
+"""Encodes machines as Terraform resources, and decodes them from files and from the state. No I/O.
 
-The layout is InfraKit's, `{"resource":{TYPE:{NAME:VALUE}}}` (infrakit-compat.md 5.3). Tags and logical ID stand in a
-comment of the same file as well (`//`, which Terraform passes over), as they are: clouds change what they forbid.
+The layout is InfraKit's: `{"resource":{TYPE:{NAME:VALUE}}}`. Clouds may alter tags, so the exact tags and logical ID
+are also stored in a `//` comment, which Terraform ignores (infrakit-compat.md 5.3).
 """
 
 import base64
@@ -22,7 +22,7 @@ Fields = dict[str, msgspec.Raw]
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """The properties, parsed: what kind of resource, and what it is told."""
+    """Parsed properties: the resource's type and arguments."""
 
     type: str
     value: Mapping[str, msgspec.Raw]
@@ -39,7 +39,7 @@ class Machine:
 
     @property
     def address(self) -> str:
-        """How Terraform calls it."""
+        """The resource's Terraform address."""
         return f"{self.type}.{self.name}"
 
 
@@ -57,7 +57,7 @@ class _File(msgspec.Struct):
     comment: msgspec.Raw = msgspec.field(name="//", default=msgspec.Raw(b"null"))
 
 
-# --- how kinds of resources take tags ---------------------------------------------------------------------------
+# --- Resource types
 
 
 def _map(given: Mapping[str, str], tags: Mapping[str, str]) -> object:
@@ -79,9 +79,9 @@ def _label_pairs(given: Mapping[str, str], tags: Mapping[str, str]) -> object:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """Where a kind of resource takes tags and Init: paths of names. `is_base64`: the provider wants Init so.
+    """The attribute paths for tags and Init in a resource type.
 
-    `packs`: tags can't be written as they are, and are read back from what they were packed into.
+    `is_base64`: the provider expects Init in Base64. `packs`: the provider restricts tags, so they are packed.
     """
 
     tags: tuple[str, ...]
@@ -106,14 +106,14 @@ KINDS: Mapping[str, Kind] = {
     "softlayer_virtual_guest": _SOFTLAYER,
     "terraform_data": Kind(("input", "tags"), ("input", "init")),
 }
-"""What providers of today take. InfraKit wrote a map of tags for DigitalOcean and Google too, which they refuse."""
+"""Formats of current providers. DigitalOcean and Google reject the tag map that InfraKit wrote."""
 
 
-# --- a machine to text -------------------------------------------------------------------------------------------
+# --- Encoding
 
 
 def encoded(name: str, wanted: Wanted, spec: InstanceSpec) -> bytes:
-    """The file of a machine. RejectedError where Init or tags have no place in what the user wrote."""
+    """Return a machine's file. Raise RejectedError if Init or tags cannot be added to the user's properties."""
     kind, value = KINDS.get(wanted.type), dict(wanted.value)
     tags = _all_tags(name, spec)
     if kind is not None:
@@ -129,13 +129,13 @@ def encoded(name: str, wanted: Wanted, spec: InstanceSpec) -> bytes:
 
 
 def _all_tags(name: str, spec: InstanceSpec) -> dict[str, str]:
-    """With the two that InfraKit adds: a name, which the user's wins over, and the logical ID."""
+    """Add InfraKit's two extra tags: the logical ID and a default Name."""
     tags = {NAME_TAG: name, **spec.tags}
     return tags if spec.logical_id is None else {**tags, LOGICAL_ID_TAG: spec.logical_id}
 
 
 def _put_tags(value: Fields, kind: Kind, tags: Mapping[str, str]) -> None:
-    """A map that the user wrote as `tags` is merged, whatever the provider takes: InfraKit's specs have one."""
+    """Merge a `tags` map from the user even if the provider uses labels, because InfraKit's specs contain one."""
     given = _given_tags(_get(value, kind.tags), kind)
     if kind.tags == ("labels",) and _is_object(value.get("tags")):
         given |= readable(_given_tags(value.pop("tags"), kind))
@@ -144,7 +144,7 @@ def _put_tags(value: Fields, kind: Kind, tags: Mapping[str, str]) -> None:
 
 
 def _given_tags(raw: msgspec.Raw | None, kind: Kind) -> dict[str, str]:
-    """What the user wrote there; RejectedError for what tags can't be added to, such as an expression."""
+    """Return the user's tags. Raise RejectedError for a value that cannot be extended, such as an expression."""
     if raw is None or bytes(raw).strip() == b"null":
         return {}
     try:
@@ -159,7 +159,7 @@ def _given_tags(raw: msgspec.Raw | None, kind: Kind) -> dict[str, str]:
 
 
 def _put_init(value: Fields, kind: Kind, init: str) -> None:
-    """After what the user wrote there, on a line of its own."""
+    """Append Init to the user's value, on a new line."""
     if not init:
         return
 
@@ -179,7 +179,7 @@ def _put_init(value: Fields, kind: Kind, init: str) -> None:
 
 
 def _plain(text: str) -> str:
-    """Text that Terraform takes as it is, and not for a template."""
+    """Escape Terraform's template syntax."""
     return text.replace("${", "$${").replace("%{", "%%{")
 
 
@@ -200,7 +200,7 @@ def _get(value: Mapping[str, msgspec.Raw], path: tuple[str, ...]) -> msgspec.Raw
 
 
 def _set(value: Fields, path: tuple[str, ...], change: Callable[[msgspec.Raw | None], msgspec.Raw]) -> None:
-    """Change what stands at the path; objects on the way are made. A block may be a list of one object."""
+    """Change the value at the path, creating missing objects. A block may be a list of one object."""
     name, raw = path[0], value.get(path[0])
     if len(path) == 1:
         value[name] = change(raw)
@@ -220,11 +220,11 @@ def _fields(raw: msgspec.Raw | None) -> Fields:
     return msgspec.json.decode(raw, type=Fields) if raw is not None else {}
 
 
-# --- text to a machine -------------------------------------------------------------------------------------------
+# --- Decoding
 
 
 def decoded(name: str, text: bytes) -> Machine:
-    """The machine of a file, ours or InfraKit's; ValueError for what is none."""
+    """Decode a machine file written by skep or InfraKit. Raise ValueError if it is invalid."""
     try:
         file = msgspec.json.decode(text, type=_File)
         comment = msgspec.convert(msgspec.json.decode(file.comment), _Comment) if _is_object(file.comment) else None
@@ -242,7 +242,7 @@ def decoded(name: str, text: bytes) -> Machine:
 
 
 def init_in(machine: Machine, text: bytes) -> str:
-    """What the machine of a file is told to run, behind what the user wrote there; empty where that is unknown."""
+    """Return the file's user data, which ends with Init, or "" if it is unknown."""
     kind = KINDS.get(machine.type)
     if kind is None:
         return ""
@@ -260,10 +260,9 @@ def _unescaped(text: str) -> str:
 
 
 def of_state(type: str, name: str, attributes: Mapping[str, msgspec.Raw]) -> Machine | None:
-    """The machine that a resource in the state is by its tags; None where it tells no group.
+    """Build a machine from a resource's tags in the state. Return None without a group tag.
 
-    So a state that several hosts share is enough to find machines whose files lie on another one (infrakit-compat.md
-    7, 20).
+    With a shared state, this finds machines whose files are on another host (infrakit-compat.md 7, 20).
     """
     kind = KINDS.get(type)
     if kind is None:
@@ -280,7 +279,7 @@ def of_state(type: str, name: str, attributes: Mapping[str, msgspec.Raw]) -> Mac
 
 
 def _tags_in(raw: msgspec.Raw | None) -> dict[str, str]:
-    """Of a map, or of a list of `name:value`; none in anything else."""
+    """Read tags from a map or a list of `name:value`. Other values give no tags."""
     try:
         value = msgspec.json.decode(raw, type=dict[str, str] | list[str] | None) if raw is not None else None
     except msgspec.DecodeError:

@@ -1,8 +1,8 @@
-"""Instance plugin `vagrant`: machines that Vagrant brings up, in InfraKit's folders (infrakit-compat.md 5.1).
+"""Instance plugin `vagrant`: Vagrant machines in InfraKit's folder layout (infrakit-compat.md 5.1).
 
-All that is needed to find and remove a machine is on disk before Vagrant makes it, and stays until Vagrant has removed
-it. What a process that died had begun is no machine that anybody can use, and nobody knows how far its script had come:
-it is removed, and a repeated request makes it anew. What could not be removed is tried again, as often as it takes.
+A machine is recorded on disk before Vagrant creates it, and until Vagrant has destroyed it. A machine left half created
+by a crash is destroyed, because its script's progress is unknown. A repeated request then creates it again. A failed
+destroy is retried until it succeeds.
 """
 
 import asyncio
@@ -42,32 +42,32 @@ from skep.ports import Clock
 log = structlog.get_logger()
 
 PAUSES_S = (5.0, 15.0, 60.0, 300.0)
-"""Before removing again what would not go; the last one is repeated."""
+"""Back-off between attempts to destroy a machine. The last delay repeats."""
 
 LOG_BYTES = 1024 * 1024
-"""Of the log of a machine that failed: the end says why, and ten of them are small."""
+"""How much of a failed machine's log to keep. The cause is at the end."""
 
 
 class VagrantInstances:
-    """Implements ports.InstancePlugin. Machines are never asked whether they run: that takes Vagrant seconds each."""
+    """Implements ports.InstancePlugin. It never queries a machine's status, which takes Vagrant seconds each time."""
 
     def __init__(
         self, folder: Path, clock: Clock, template: Template | None = None, vagrant: Vagrant | None = None
     ) -> None:
-        """The folder is made with the first machine; machines that InfraKit made in it are machines too."""
+        """The folder is created with the first machine. InfraKit's machines in it are managed too."""
         self._folders = Folders(folder.absolute())
         self._clock = clock
         self._template = template
         self._vagrant = vagrant or Vagrant()
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        """Of machines that somebody is at work on, or waits for."""
+        """Locks by machine name, kept while held or awaited."""
         self._rising: set[str] = set()
         self._failures: dict[str, str] = {}
-        """Why a machine that shall go is still there."""
+        """The last destroy error of each machine."""
         self._removals: dict[str, asyncio.Task[None]] = {}
 
     async def validate(self, properties: RawJson) -> None:
-        """The template is not looked at: what it takes of the tags is known when a machine is made."""
+        """The template is not validated, because the tags it uses are known only at creation."""
         read_machine(properties)
 
     async def provision(self, spec: InstanceSpec) -> str:
@@ -85,7 +85,7 @@ class VagrantInstances:
         return {BOOT: spec.init, VAGRANTFILE: text, TAGS: encoded_tags(spec.tags)} | address
 
     async def _made(self, name: str, machine: Machine, files: Mapping[str, str]) -> None:
-        """Done is done, and what was only begun is made anew."""
+        """Create the machine unless it is complete. A half-created machine is destroyed first."""
         found = self._known(name)
         if found is not None and found.stage is Stage.DONE:
             return
@@ -107,7 +107,7 @@ class VagrantInstances:
         log.info("machine created", machine=name)
 
     def _known(self, name: str) -> Folder | None:
-        """RejectedError for a machine that is there, and of which nobody knows whose it is."""
+        """Find a machine. Raise RejectedError if it exists without readable tags."""
         try:
             return self._folders.find(name)
         except ValueError as error:
@@ -116,7 +116,7 @@ class VagrantInstances:
             ) from error
 
     def _tell(self, name: str, error: SkepError, script: str) -> None:
-        """The log of a machine goes with it: it is kept elsewhere, without the script's secrets."""
+        """Log the failure, and save a redacted copy of Vagrant's log before the folder is removed."""
         first, *words = str(error).splitlines()
         try:
             text = without_secrets(last_text(self._folders.path(name) / LOG, LOG_BYTES), script, LOG_BYTES)
@@ -132,7 +132,7 @@ class VagrantInstances:
         )
 
     async def _undone(self, name: str, error: SkepError) -> SkepError:
-        """The error, once nothing is left of what could not be made, or with what is left."""
+        """Destroy a half-created machine. Return `error`, extended by any failure to do so."""
         try:
             await self._gone(name)
         except SkepError as second:
@@ -140,8 +140,7 @@ class VagrantInstances:
         return error
 
     async def destroy(self, instance: str) -> None:
-        """What can't be the name of a machine is none, so that nothing outside or beside is ever touched. One whose
-        tags can't be read, or that InfraKit has not given any, is a machine all the same."""
+        """Destroy a machine, even without readable tags. Invalid names are ignored, to protect other folders."""
         if not is_machine_name(instance):
             return
         async with self._turn(instance):
@@ -150,7 +149,7 @@ class VagrantInstances:
                     await self._gone(instance)
 
     async def _gone(self, name: str) -> None:
-        """Remove a machine that is there; one that Vagrant can't remove stays on the books and is tried again."""
+        """Destroy an existing machine. If Vagrant fails, keep the record and retry later."""
         with self._folders.claimed(name):
             self._folders.mark_leaving(name)
             self._folders.restore_vagrantfile(name, self._vagrant.notes(self._folders.path(name)))
@@ -166,8 +165,7 @@ class VagrantInstances:
         log.info("machine destroyed", machine=name)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        """In the order of the names. Folders that are no machines are passed over, and so are those that are coming
-        up: who waits for one would hear over InfraKit's wire that it serves."""
+        """List machines by name. Skip invalid folders, and booting machines, which InfraKit would take as ready."""
         with self._disk("list the machines"):
             names = [name for name in self._folders.names(self._clock.wall_s()) if name not in self._rising]
             found = [folder for name in names if (folder := self._found(name))]
@@ -188,7 +186,7 @@ class VagrantInstances:
         return InstanceDescription(folder.name, folder.logical_id, folder.tags, life, folder.created_s, detail)
 
     def _remove_what_is_nobodys(self, name: str) -> None:
-        """What an earlier process, or a caller that gave up, did not end: to make a machine, or to remove it."""
+        """Schedule the removal of a machine whose create or destroy was interrupted."""
         if name not in self._turns and self._folders.stage(name) not in {None, Stage.DONE}:
             self._remove_later(name, (0.0, *PAUSES_S))
 
@@ -211,7 +209,7 @@ class VagrantInstances:
 
     @asynccontextmanager
     async def _turn(self, name: str) -> AsyncIterator[None]:
-        """One act at a time for each machine."""
+        """Serialise the operations on one machine."""
         lock = self._turns.get(name) or self._turns.setdefault(name, asyncio.Lock())
         async with lock:
             yield
@@ -224,7 +222,7 @@ class VagrantInstances:
             raise UnavailableError(f"could not {act} in {self._folders.folder}: {error.strerror}") from error
 
     async def close(self) -> None:
-        """Remove nothing more; the next process goes on with it."""
+        """Cancel pending removals. The next process resumes them."""
         tasks = list(self._removals.values())
         for task in tasks:
             task.cancel()

@@ -1,4 +1,7 @@
-"""Machines on disk."""
+"""Renders Vagrantfiles and stores `vagrant` machines on disk. File access blocks briefly.
+
+The layout is InfraKit's, plus a marker for unfinished operations (infrakit-compat.md 5.1).
+"""
 
 import errno
 import fcntl
@@ -21,13 +24,13 @@ from skep.plugins.registry import numbered_name
 from skep.plugins.templates import render
 from skep.specs.go_json import go_string
 
-# --- The Vagrantfile of a machine: what a group may say of its machines, and how that is put to Vagrant.
+# --- Properties and Vagrantfile
 
 CPUS, MEMORY_MIB = 2, 512
 """InfraKit's defaults (infrakit-compat.md 5.1)."""
 
 SIZED = ("virtualbox", "libvirt", "parallels", "hyperv")
-"""Providers whose machines take `memory` and `cpus` in words that these share."""
+"""Providers that support the settings `memory` and `cpus`."""
 
 _COUNT = re.compile(r"[1-9][0-9]{0,8}")
 _PROVIDER = re.compile(r"[a-z][a-z0-9_]*")
@@ -38,9 +41,9 @@ _RUBY_ESCAPES = {"\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """What a group says of its machines; an empty `provider` leaves the choice to Vagrant.
+    """Parsed instance properties. An empty `provider` leaves the choice to Vagrant.
 
-    `given` are all properties as written: templates may use any of them, and the defaults of those left out.
+    `given` holds all properties as written, plus defaults, for use in templates.
     """
 
     box: str
@@ -52,14 +55,14 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """A Vagrantfile with places to fill in; `name` is what errors call it."""
+    """A Vagrantfile template. `name` appears in errors."""
 
     name: str
     text: str
 
 
 def read_machine(properties: RawJson) -> Machine:
-    """InvalidError has every fault. Names are exact, and unknown ones are the template's business."""
+    """Parse the properties, or raise InvalidError. Names are case-sensitive; unknown ones go to the template."""
     given = _object(properties)
     faults = list(_faults(given))
     if faults:
@@ -98,7 +101,7 @@ def _faults(given: Mapping[str, Json]) -> list[Fault]:
 
 
 def ruby(value: object) -> str:
-    """The value as Ruby reads it: text in quotes, with nothing in it that Ruby would act on, else a number or word."""
+    """Format a value as a Ruby literal. Strings are escaped to prevent interpolation."""
     if value is None:
         return "nil"
     if isinstance(value, bool | int | float):
@@ -116,8 +119,10 @@ def _ruby_escape(match: re.Match[str]) -> str:
 
 
 def vagrantfile(machine: Machine, logical_id: str | None, tags: Mapping[str, str], template: Template | None) -> str:
-    """The file's text: the template's if there is one (InvalidError names its file and line), else the default,
-    which does what InfraKit's does, but for sharing the folder with the machine."""
+    """Render the template, or the default Vagrantfile. InvalidError names the template's file and line.
+
+    The default matches InfraKit's, except that it does not share the folder with the machine.
+    """
     if template is None:
         return _default(machine, logical_id)
     values: dict[str, object] = {
@@ -131,7 +136,7 @@ def vagrantfile(machine: Machine, logical_id: str | None, tags: Mapping[str, str
 
 
 def _network(logical_id: str | None) -> str:
-    """What follows `config.vm.network "private_network"`: a logical ID is the machine's address."""
+    """Return the options of `config.vm.network "private_network"`. A logical ID is the machine's address."""
     return f", ip: {ruby(logical_id)}" if logical_id else ', type: "dhcp"'
 
 
@@ -157,7 +162,7 @@ end
 
 
 def removal_vagrantfile(machines: Iterable[str]) -> str:
-    """A file with which Vagrant can remove machines of these names, and nothing else: it knows them by its notes."""
+    """Return a Vagrantfile that only lets Vagrant destroy these machines, using its data directory."""
     defined = "".join(
         f'  config.vm.define {ruby(name)} do |machine|\n    machine.vm.box = "removed"\n'
         f'    machine.vm.provider(:docker) {{ |docker| docker.image = "removed" }}\n  end\n'
@@ -166,40 +171,39 @@ def removal_vagrantfile(machines: Iterable[str]) -> str:
     return f'Vagrant.configure("2") do |config|\n{defined}end\n'
 
 
-# --- Machines of the plugin `vagrant` on disk: InfraKit's folders and files (infrakit-compat.md 5.1), and what is not
-# finished. Calls are short and block.
+# --- Machine folders
 
 BOOT, TAGS, IP, VAGRANTFILE = "boot.sh", "tags", "ip", "Vagrantfile"
 LOG = "vagrant.log"
-"""What Vagrant said, for whoever wants to watch; it goes with the machine."""
+"""Vagrant's output. It is removed with the machine."""
 
 FAILED = "failed"
-"""Folder of what Vagrant said of machines that did not come up, NAME.log each."""
+"""Folder with a NAME.log for each machine that failed to start."""
 FAILED_MAX = 10
-"""A group that tries again and again would fill the disk."""
+"""Number of logs to keep. A group that keeps retrying would otherwise fill the disk."""
 
 COPY = ".Vagrantfile"
-"""A copy lies beside each machine's folder, as `.NAME.Vagrantfile`: a machine may be able to write to its folder."""
+"""Suffix of the trusted copy `.NAME.Vagrantfile`, kept outside the folder that the machine may be able to write to."""
 
 UNFINISHED = "unfinished"
-"""Says what was begun and is not done. Folders that InfraKit made have none: it wrote tags when all was done."""
+"""Marker file that names the operation in progress. InfraKit has none: it writes the tags last instead."""
 
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
-"""What a disk says that has no room for us; removing a machine makes some."""
+"""Errors of a full disk. They must not prevent a destroy, which frees space."""
 
 _NAME = re.compile(r"infrakit-[A-Za-z0-9._-]+")
-"""What a machine may be called: a folder in the folder, and never a way out of it."""
+"""Valid machine names. The pattern prevents path traversal."""
 
 _NO_TAGS = "it has no tags, which InfraKit writes when Vagrant is done"
 
 _LEFTOVER = re.compile(r"\.infrakit-[A-Za-z0-9._-]+\.(?:new|gone)")
 _LONELY = re.compile(rf"\.(infrakit-[A-Za-z0-9._-]+){re.escape(COPY)}")
 LEFTOVER_S = 60.0
-"""Folders are written and removed in a moment: one that stays so long was left by a process that died."""
+"""Age at which a temporary folder counts as left behind by a crashed process."""
 
 
 class Stage(StrEnum):
-    """How far a machine is; the words are what stands in its file."""
+    """The operation in progress on a machine. The values are stored in the marker file."""
 
     BEGUN = "vagrant up"
     LEAVING = "vagrant destroy"
@@ -208,7 +212,7 @@ class Stage(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Folder:
-    """A machine as its folder tells it. `created_s` is wall time."""
+    """A machine as recorded in its folder. `created_s` is wall time."""
 
     name: str
     tags: Mapping[str, str]
@@ -218,31 +222,33 @@ class Folder:
 
 
 def machine_name(request: str) -> str:
-    """What InfraKit calls a machine's folder, numbered by the request."""
+    """Return an InfraKit-style folder name derived from the request."""
     return numbered_name("infrakit", request)
 
 
 def is_machine_name(name: str) -> bool:
-    """Whether a machine may be called so."""
+    """Whether this is a valid machine name."""
     return _NAME.fullmatch(name) is not None
 
 
 class Folders:
-    """The machines below one folder, made 0700 with the first of them; their files are 0600, since `boot.sh` may hold
-    a join token. A machine's folder appears whole and goes at once. OSError where the disk refuses."""
+    """The machine folders under one root. Each is created and removed atomically. Disk errors raise OSError.
+
+    Folders have mode 0700 and files 0600, because `boot.sh` may contain a join token.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
 
     def path(self, name: str) -> Path:
-        """Where the machine is, or would be."""
+        """Return the machine's folder, which may not exist."""
         return self.folder / name
 
     def _copy(self, name: str) -> Path:
         return self.folder / f".{name}{COPY}"
 
     def begin(self, name: str, files: Mapping[str, str]) -> None:
-        """All of a machine but itself, marked as begun: whatever happens next, nobody loses track of it."""
+        """Write a machine's files and mark it as begun, so that it is found after a crash."""
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         _write(self._copy(name), files[VAGRANTFILE])
         fresh = self.folder / f".{name}.new"
@@ -257,8 +263,7 @@ class Folders:
             raise
 
     def mark_leaving(self, name: str) -> None:
-        """From now on it is only a matter of time until the machine is gone. On a full disk the mark is an empty file,
-        which takes no room, or is left out: the machine may be what fills the disk."""
+        """Mark the machine for removal. On a full disk, use an empty marker or none, so that removal can go on."""
         mark = self.path(name) / UNFINISHED
         try:
             _write(mark, Stage.LEAVING.value)
@@ -269,10 +274,10 @@ class Folders:
                 mark.touch(0o600)
 
     def restore_vagrantfile(self, name: str, notes: Path) -> None:
-        """Write the machine's Vagrantfile anew, and remove plugins that Vagrant would load from its notes.
+        """Rewrite the machine's Vagrantfile from its copy, and remove plugins from Vagrant's data directory.
 
-        Without a copy, as for machines that InfraKit or an earlier release made, the file names the machines in
-        Vagrant's notes and does nothing else. A copy that another user put there is ignored.
+        Machines from InfraKit or an earlier release have no copy, and get a file that only names them. A copy owned by
+        another user is ignored.
         """
         shutil.rmtree(notes / "plugins", ignore_errors=True)
         (notes / "plugins.json").unlink(missing_ok=True)
@@ -291,11 +296,11 @@ class Folders:
                 _write(file, text)
 
     def finish(self, name: str) -> None:
-        """The machine is up."""
+        """Mark the machine as created."""
         (self.path(name) / UNFINISHED).unlink(missing_ok=True)
 
     def remove(self, name: str) -> None:
-        """Forget the machine, and its script with it."""
+        """Remove the machine's files, including its script."""
         gone = self.folder / f".{name}.gone"
         shutil.rmtree(gone, ignore_errors=True)
         with suppress(FileNotFoundError):
@@ -304,8 +309,7 @@ class Folders:
         self._copy(name).unlink(missing_ok=True)
 
     def find(self, name: str) -> Folder | None:
-        """None for what is no machine, or another user's. ValueError for tags that can't be read, or were never
-        written."""
+        """Return None unless this is a trusted machine folder. Raise ValueError if its tags are missing or corrupt."""
         path = self.path(name)
         if not _NAME.fullmatch(name) or path.is_symlink() or not _is_ours(path):
             return None
@@ -319,8 +323,7 @@ class Folders:
         return Folder(name, tags, _text(path / IP), _stage(_text(path / UNFINISHED)), created_s)
 
     def names(self, now_s: float) -> list[str]:
-        """Folders that may be machines, in order; what a process that died left half-written is removed. `now_s` is
-        wall time."""
+        """List possible machine folders in order, and remove crash leftovers. `now_s` is wall time."""
         try:
             entries = sorted(os.scandir(self.folder), key=lambda entry: entry.name)
         except FileNotFoundError:
@@ -332,11 +335,11 @@ class Folders:
         return [entry.name for entry in entries if _NAME.fullmatch(entry.name) and entry.is_dir(follow_symlinks=False)]
 
     def script(self, name: str) -> str:
-        """What the machine is told to run; empty where nobody knows."""
+        """Return the machine's Init, or "" if it is missing."""
         return _text(self.path(name) / BOOT) or ""
 
     def stage(self, name: str) -> Stage | None:
-        """How far the machine is, even if its tags can't be read; None for what is no machine, or another user's."""
+        """Return the stage, even if the tags are corrupt. Return None unless this is a trusted machine folder."""
         path = self.path(name)
         if not is_machine_name(name) or path.is_symlink() or not _is_ours(path):
             return None
@@ -345,7 +348,7 @@ class Folders:
         return _stage(_text(path / UNFINISHED))
 
     def keep_log(self, name: str, text: str) -> Path:
-        """What Vagrant said of a machine that failed, kept beside the machines with the last ones; where it is."""
+        """Save a failed machine's log, prune old logs, and return its path."""
         failed = self.folder / FAILED
         failed.mkdir(mode=0o700, exist_ok=True)
         _write(failed / f"{name}.log", text)
@@ -356,7 +359,7 @@ class Folders:
 
     @contextmanager
     def claimed(self, name: str) -> Iterator[None]:
-        """Alone with a machine, among processes: UnavailableError while another one is at work on it."""
+        """Lock the machine across processes. Raise UnavailableError if it is already locked."""
         descriptor = os.open(self.path(name), os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             _lock(descriptor, name)
@@ -373,14 +376,16 @@ def _lock(descriptor: int, name: str) -> None:
 
 
 def notes_folder(folder: Path, given: str) -> Path:
-    """Where Vagrant notes the machine of a folder: `given` is VAGRANT_DOTFILE_PATH, and is followed only into the
-    folder, for one that lies elsewhere would be the notes of all machines."""
+    """Return Vagrant's data directory for a machine.
+
+    `given` is VAGRANT_DOTFILE_PATH. A path outside the folder is ignored, because all machines would share it.
+    """
     place = Path(os.path.normpath(folder / given))
     return place if given and not given.startswith("~") and folder in place.parents else folder / ".vagrant"
 
 
 def encoded_tags(tags: Mapping[str, str]) -> str:
-    """What Go writes: an object in byte order of its names, without white space."""
+    """Encode tags as Go does: in byte order of their names, without white space."""
     names = sorted(tags, key=lambda name: name.encode(errors="replace"))
     return "{" + ",".join(f"{go_string(name)}:{go_string(tags[name])}" for name in names) + "}"
 
@@ -393,7 +398,7 @@ def _decoded(text: bytes) -> Mapping[str, str]:
 
 
 def _remove_old(entry: os.DirEntry[str], before_s: float) -> None:
-    with suppress(FileNotFoundError):  # its own process did
+    with suppress(FileNotFoundError):  # its own process removed it
         if entry.stat(follow_symlinks=False).st_ctime >= before_s:
             return
         if entry.is_dir(follow_symlinks=False):
@@ -403,7 +408,7 @@ def _remove_old(entry: os.DirEntry[str], before_s: float) -> None:
 
 
 def _is_ours(path: Path) -> bool:
-    """Vagrant runs what is in there: where anybody may make folders, those of others are none."""
+    """Whether root, this user or the parent folder's owner owns the path. Vagrant runs the code in it."""
     try:
         return path.stat().st_uid in {0, os.geteuid(), path.parent.stat().st_uid}
     except FileNotFoundError:
@@ -411,19 +416,19 @@ def _is_ours(path: Path) -> bool:
 
 
 def _was_begun(path: Path) -> bool:
-    """Whether it is as InfraKit leaves a machine when it dies before Vagrant is done."""
+    """Whether the folder has a Vagrantfile. InfraKit leaves one without tags if it crashes during `vagrant up`."""
     return (path / VAGRANTFILE).is_file()
 
 
 def _stage(marker: str | None) -> Stage:
-    """What is said by no word of ours, or by none, has at least not been finished."""
+    """An empty or unknown marker counts as BEGUN."""
     if marker is None:
         return Stage.DONE
     return Stage.LEAVING if marker == Stage.LEAVING else Stage.BEGUN
 
 
 def _write(path: Path, text: str) -> None:
-    """A file that is there whole or as it was before, and open to nobody else."""
+    """Write a file atomically, with mode 0600."""
     fresh = path.with_name(f".{path.name}.new")
     fresh.unlink(missing_ok=True)
     descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)

@@ -1,4 +1,7 @@
-"""Running vagrant."""
+"""Runs Vagrant with concurrency limits, idle timeouts, cancellation and redacted output.
+
+Each process is recorded on disk, because Vagrant can outlive the plugin and keep its lock on the machine.
+"""
 
 import asyncio
 import errno
@@ -18,10 +21,10 @@ from skep.plugins.idle_timeout import unless_idle
 from skep.plugins.vagrant.layout import FULL, LOG, notes_folder
 from skep.specs.redaction import redacted
 
-# --- Which Vagrant is at work on a machine, on disk: it outlives the process that started it, and holds its own lock.
+# --- Process record
 
 PROCESS = "process"
-"""Of the Vagrant that runs in a machine's folder: the boot's id and what /proc/PID/stat said."""
+"""File in a machine's folder that holds the boot ID and /proc/PID/stat of the running Vagrant."""
 
 STARTED = r"""
 if [ -e /proc/$$/stat ]; then
@@ -34,18 +37,20 @@ fi
 shift
 exec "$@"
 """
-"""A shell script: FOLDER PROGRAM ARGUMENTS…. The process writes itself down before it becomes the program, so that
-there is none that nobody knows, whenever the one that started it dies. Without /proc nothing is written, and a
-machine is removed even if nothing can be, as on a full disk."""
+"""Wrapper script, called with FOLDER PROGRAM ARGUMENTS….
+
+It records itself before exec, so a crash of the plugin never leaves an unknown process. Without /proc it records
+nothing. `destroy` runs even if recording fails, as on a full disk.
+"""
 
 _BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 _STATE, _START = 0, 19
-"""Fields of /proc/PID/stat behind the name (proc(5): 3 and 22)."""
+"""Indexes of /proc/PID/stat fields after the name (proc(5): 3 and 22)."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """What tells it from all others: numbers are given anew, but not with the same start within a boot."""
+    """A unique process identity. PIDs are reused, but not with the same start time in the same boot."""
 
     boot: str
     pid: int
@@ -53,8 +58,7 @@ class _Process:
 
 
 def at_work(folder: Path) -> int | None:
-    """The process number of the Vagrant that was started in this folder, if it still runs; it leads a process group
-    of that number."""
+    """Return the PID of the folder's Vagrant if it still runs. The PID is also its process group ID."""
     noted = _parsed(_text(folder / PROCESS))
     if noted is None:
         return None
@@ -63,12 +67,12 @@ def at_work(folder: Path) -> int | None:
 
 
 def forget(folder: Path) -> None:
-    """Nothing runs in this folder any more."""
+    """Remove the folder's process record."""
     (folder / PROCESS).unlink(missing_ok=True)
 
 
 def _parsed(text: str) -> _Process | None:
-    """None for what is not whole: then no program was started that makes a machine."""
+    """Return None for an incomplete record, which means that `vagrant up` never started."""
     head, _, rest = text.rpartition(")")
     words, fields = head.split(maxsplit=2), rest.split()
     if len(words) < 3 or not words[1].isdecimal() or len(fields) <= _START:
@@ -77,34 +81,33 @@ def _parsed(text: str) -> _Process | None:
 
 
 def _runs(stat: str) -> bool:
-    """Whether it is more than an entry that nobody has asked for yet."""
+    """Whether the process exists and is not a zombie."""
     fields = stat.rpartition(")")[2].split()
     return bool(fields) and fields[_STATE] not in {"Z", "X"}
 
 
 def _text(path: Path) -> str:
-    """Empty for what is not there, or ends while it is read."""
+    """Read a file. Return "" if the file or its process is gone."""
     with suppress(FileNotFoundError, ProcessLookupError, NotADirectoryError):
         return path.read_text(errors="replace")
     return ""
 
 
-# --- Vagrant as a process: limited in number and in time, stopped when nobody waits, and quoted without secrets.
+# --- Commands
 
 log = structlog.get_logger()
 
 UP_IDLE_S = 3600.0
-"""A box takes as long as it takes to come; whatever else Vagrant waits for has its own limit."""
+"""An idle timeout, because a box download can take any time. Vagrant limits its other waits itself."""
 DESTROY_IDLE_S = 600.0
-"""A hypervisor that takes ten minutes to remove a machine hangs."""
+"""A hypervisor that is idle for ten minutes during a destroy has hung."""
 SIMULTANEOUS = 4
-"""Machines that come up, and that go, at the same time: each reads gigabytes of its box, and Vagrant itself lets
-providers import boxes one after the other."""
+"""Limit for concurrent `up`, and for `destroy`. Boxes take gigabytes, and Vagrant imports them one at a time."""
 STOP_WITHIN_S = 5.0
-"""Vagrant that was told to stop ends its step first; who waits longer is killed by whoever ends this program."""
+"""Grace period for Vagrant to finish its step. With a longer wait, the plugin itself would be killed at shutdown."""
 
 POLL_S = 0.05
-"""Between looks at a Vagrant that is no child of ours, of which nobody tells when it ends."""
+"""Poll interval for an orphaned Vagrant, whose exit sends no notification."""
 
 NOTES, CHECKPOINT = "VAGRANT_DOTFILE_PATH", "VAGRANT_CHECKPOINT_DISABLE"
 
@@ -112,7 +115,7 @@ TAIL_BYTES = 16 * 1024
 TAIL_LINES = 15
 
 LOG_ROOM = 4096
-"""Bytes: Vagrant says less than that when it removes a machine."""
+"""Free bytes required for the log. `vagrant destroy` prints less."""
 
 _CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f]")
 _UNUSABLE = re.compile(
@@ -120,13 +123,13 @@ _UNUSABLE = re.compile(
 )
 CHOOSE = "choose another provider with the property Provider or with VAGRANT_DEFAULT_PROVIDER"
 _ECHO = re.compile(r"^(?:\s*[\w.-]+: )?\s*\++ ")
-"""What a shell with `set -x` prints of the script that it runs, behind Vagrant's name of the machine."""
+"""Matches `set -x` trace lines, with or without Vagrant's machine prefix."""
 LINE_MIN = 8
-"""Characters of a line of a script that is known when it is repeated: shorter ones are found in any text."""
+"""Minimum length of a script line to filter from the output. Shorter lines would match any text."""
 
 
 class Vagrant:
-    """The program `vagrant`, run in folders of machines."""
+    """Runs `vagrant` in machine folders."""
 
     def __init__(
         self,
@@ -140,30 +143,33 @@ class Vagrant:
         self._stops: set[asyncio.Task[None]] = set()
 
     async def up(self, folder: Path, provider: str, script: str) -> None:
-        """`vagrant up`, with the folder's Vagrantfile. RejectedError has the end of what Vagrant said, and nothing of
-        the script; UnavailableError when it did nothing for too long."""
+        """Run `vagrant up`. Raise RejectedError with the redacted end of its output, or UnavailableError on timeout."""
         arguments = ["up", *(["--provider", provider] if provider else [])]
         async with self._rising:
             await self._run(arguments, folder, UP_IDLE_S, script)
 
     async def destroy(self, folder: Path, script: str) -> None:
-        """`vagrant destroy -f`; errors as with `up`. A Vagrant that a process which died left at work is ended first:
-        it holds Vagrant's lock, and would make the machine after it was forgotten."""
+        """Run `vagrant destroy -f`. Errors are as for `up`.
+
+        An orphaned Vagrant is stopped first. It holds the lock, and could create the machine after its record is gone.
+        """
         await self._end_left_over(folder)
         async with self._falling:
             await self._run(["destroy", "-f"], folder, DESTROY_IDLE_S, script)
 
     def holds(self, folder: Path) -> bool:
-        """Whether there may be a machine: Vagrant noted one, or is at work."""
+        """Whether a machine may exist: Vagrant has stored an ID or is still running."""
         return at_work(folder) is not None or any(self.notes(folder).glob("machines/*/*/id"))
 
     def notes(self, folder: Path) -> Path:
-        """The folder of Vagrant's notes of the machine in this folder."""
+        """Return Vagrant's data directory for this machine."""
         return notes_folder(folder, self._environ.get(NOTES, ""))
 
     async def _end_left_over(self, folder: Path) -> None:
-        """UnavailableError if it can't be ended. Those of ours that are being stopped are not told twice: that would
-        keep Vagrant from cleaning up."""
+        """Stop an orphaned Vagrant, or raise UnavailableError.
+
+        Stops in progress are awaited first, because a second interrupt would abort Vagrant's cleanup.
+        """
         await self.close()
         for number in (signal.SIGINT, signal.SIGKILL):
             pid = at_work(folder)
@@ -178,9 +184,9 @@ class Vagrant:
             raise UnavailableError(f"vagrant (process {pid}) is still running in {folder} and can't be stopped")
 
     async def _ended(self, folder: Path) -> None:
-        """TimeoutError if it takes too long."""
+        """Wait for the folder's Vagrant to exit, or raise TimeoutError."""
         async with asyncio.timeout(self._stop_within_s):
-            while at_work(folder):  # noqa: ASYNC110 - the end of a process that is no child of ours is told by nobody
+            while at_work(folder):  # noqa: ASYNC110 - the process is not a child, so it must be polled
                 await asyncio.sleep(POLL_S)
 
     async def _run(self, arguments: Sequence[str], folder: Path, idle_s: float, script: str) -> None:
@@ -203,19 +209,21 @@ class Vagrant:
             raise RejectedError(f"{said} failed: {ended}{f' ({CHOOSE})' if _UNUSABLE.search(words) else ''}{words}")
 
     async def _stop(self, process: asyncio.subprocess.Process) -> None:
-        """Who is cancelled once more does not wait for it, but `close` does."""
+        """Stop the process. If the caller is cancelled again, the stop continues and `close` awaits it."""
         task = asyncio.create_task(_stop(process, self._stop_within_s))
         self._stops.add(task)
         task.add_done_callback(self._stops.discard)
         await asyncio.shield(task)
 
     async def close(self) -> None:
-        """Return when every Vagrant that was told to stop has ended."""
+        """Wait until every Vagrant that is being stopped has exited."""
         await asyncio.gather(*self._stops, return_exceptions=True)
 
     async def _started(self, arguments: Sequence[str], folder: Path) -> asyncio.subprocess.Process:
-        """In a session of its own, so that an interrupt in the terminal is first of all ours. It writes into a file:
-        hypervisors that it starts inherit that and live on, and with a pipe its end would never be seen."""
+        """Start Vagrant in its own session, so that Ctrl-C reaches only the plugin.
+
+        Output goes to a file. A pipe would never close, because hypervisors inherit it and keep running.
+        """
         try:
             program = find_vagrant(self._environ, self._program)
         except NotFoundError as error:
@@ -234,21 +242,22 @@ class Vagrant:
             os.close(descriptor)
 
     def _environment(self, folder: Path) -> dict[str, str]:
-        """A place of notes that machines would share is not passed on. Vagrant asks its makers for a newer version only
-        where the environment tells it to: a host without a way out would wait for that at every machine."""
+        """Give each machine its own data directory. Default to no version check, which stalls on offline hosts."""
         return {CHECKPOINT: "1", **self._environ, "VAGRANT_CWD": str(folder), NOTES: str(self.notes(folder))}
 
 
 def find_vagrant(environ: Mapping[str, str], program: str = "vagrant") -> str:
-    """The program's path. NotFoundError says what to do."""
+    """Return the program's path, or raise NotFoundError."""
     if path := shutil.which(program, path=environ.get("PATH", os.defpath)):
         return path
     raise NotFoundError(f"found no {program} on the PATH: install Vagrant where this plugin runs")
 
 
 def _log_or_nothing(folder: Path) -> int:
-    """A descriptor for what Vagrant prints: of the machine's log, or of nothing on a full disk. Vagrant ends where it
-    can't print, and would not remove what fills the disk."""
+    """Open the machine's log, or /dev/null on a full disk.
+
+    Vagrant exits if it cannot print, and could then not destroy the machine that fills the disk.
+    """
     try:
         return _emptied(folder / LOG)
     except OSError as error:
@@ -259,7 +268,7 @@ def _log_or_nothing(folder: Path) -> int:
 
 
 def _emptied(path: Path) -> int:
-    """A descriptor of a file with nothing in it; OSError where the disk does not take some lines."""
+    """Open and truncate a file. Raise OSError unless LOG_ROOM bytes fit on the disk."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
     try:
         taken = os.write(descriptor, bytes(LOG_ROOM))
@@ -274,7 +283,7 @@ def _emptied(path: Path) -> int:
 
 
 async def _stop(process: asyncio.subprocess.Process, within_s: float) -> None:
-    """An interrupt lets Vagrant end its step and release its locks; what remains of it after a while is killed."""
+    """Interrupt Vagrant so that it finishes its step and releases its locks. Kill the rest after `within_s`."""
     try:
         _signal(process.pid, signal.SIGINT)
         with suppress(TimeoutError):
@@ -286,8 +295,7 @@ async def _stop(process: asyncio.subprocess.Process, within_s: float) -> None:
 
 
 def _signal(pid: int, number: signal.Signals) -> None:
-    """To Vagrant and to what it runs, such as ssh; hypervisors have sessions of their own. Nothing happens to what
-    has ended, or is not ours."""
+    """Signal Vagrant and its children, ignoring exited or foreign processes. Hypervisors have their own sessions."""
     with suppress(ProcessLookupError, PermissionError):
         os.killpg(pid, number)
 
@@ -300,7 +308,7 @@ def _quoted(log: Path, script: str) -> str:
 
 
 def last_text(log: Path, bytes_max: int) -> str:
-    """The end of a file, in whole lines; a file that is longer loses its beginning."""
+    """Return the whole lines within the last `bytes_max` bytes of a file."""
     with log.open("rb") as file:
         size = file.seek(0, os.SEEK_END)
         file.seek(max(0, size - bytes_max))
@@ -309,9 +317,9 @@ def last_text(log: Path, bytes_max: int) -> str:
 
 
 def without_secrets(output: str, script: str, lines_max: int = TAIL_LINES) -> str:
-    """The last lines of what Vagrant printed, without the secrets of a script.
+    """Return the last lines of Vagrant's output, with the script's secrets redacted.
 
-    Lines that a shell echoes, and lines that repeat a line of the script, are left out.
+    Shell traces and lines that repeat the script are dropped.
     """
     lines = {line.strip() for line in script.splitlines() if len(line.strip()) >= LINE_MIN}
     kept = []
