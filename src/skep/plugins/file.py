@@ -24,10 +24,13 @@ from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.registry import REQUEST_TAG, numbered_name
+from skep.plugins.registry import GROUP_TAG, REQUEST_TAG, numbered_name
 from skep.specs.go_json import go_escape, go_string
 from skep.specs.json_reader import read_json
 from skep.specs.schema import Properties, RawProperties, read
+
+log = structlog.get_logger()
+
 
 # --- File format
 
@@ -52,14 +55,19 @@ class _File(msgspec.Struct):
     logical_id: str | None = msgspec.field(name="LogicalID", default=None)
 
 
-def kept(properties: RawJson) -> str:
+def compact_properties(properties: RawJson) -> str:
     """Return the properties as written, without white space. Raise InvalidError for invalid JSON.
 
     Duplicate keys are allowed, as in Go. Specs that contain them are rejected earlier (infrakit-compat.md 1.3).
     """
-    if faults := read_json(properties.decode(errors="surrogateescape")).faults:
-        raise InvalidError([replace(fault, line=0) for fault in faults])  # truncated JSON could pass below
-    return read(RawJson(b'{"Properties":' + properties + b"}"), _Kept, lenient=True).properties
+    try:
+        if faults := read_json(properties.decode(errors="surrogateescape")).faults:
+            raise InvalidError([replace(fault, line=0) for fault in faults])  # truncated JSON could pass below
+        return read(RawJson(b'{"Properties":' + properties + b"}"), _Kept, lenient=True).properties
+    except InvalidError as error:
+        raise InvalidError(
+            [replace(f, path=f.path.removeprefix("Properties").lstrip(".")) for f in error.faults]
+        ) from error
 
 
 def encoded(name: str, spec: InstanceSpec, properties: str) -> str:
@@ -204,9 +212,6 @@ def _read(fd: int) -> tuple[int, frozenset[str]]:
 
 # --- Plugin
 
-log = structlog.get_logger()
-
-GROUP_TAG = "infrakit.group"
 
 _NAME = re.compile(r"instance-[A-Za-z0-9._-]+")
 """Valid machine names. The pattern prevents path traversal."""
@@ -377,12 +382,7 @@ def _is_leftover(entry: os.DirEntry[str]) -> bool:
 @lru_cache(maxsize=1024)
 def _properties(properties: RawJson) -> str:
     """Accept any object or null, as InfraKit does. InvalidError lists all faults."""
-    try:
-        text = kept(properties)
-    except InvalidError as error:
-        raise InvalidError(
-            [replace(f, path=f.path.removeprefix("Properties").lstrip(".")) for f in error.faults]
-        ) from error
+    text = compact_properties(properties)
     if not text.startswith("{") and text != "null":
         raise InvalidError([Fault("must be an object")])
     return text

@@ -11,8 +11,11 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.ports import FlavorPlugin, InstancePlugin, Plugins
 
-
 log = structlog.get_logger()
+
+GROUP_TAG = "infrakit.group"
+REQUEST_TAG = "skep.request"
+"""Idempotency key of a create call: the same request always means the same machine (ports.py)."""
 
 
 class PluginRegistry:
@@ -96,9 +99,6 @@ class RefusedInstances:
         if self._out_of_sight:
             raise UnavailableError(self._why)
         return ()
-
-
-REQUEST_TAG = "skep.request"
 
 
 def numbered_name(prefix: str, request: str) -> str:

@@ -21,12 +21,10 @@ from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.registry import REQUEST_TAG
+from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Clock
 from skep.specs.fields import Duration
 from skep.specs.schema import Properties, read
-
-GROUP_TAG = "infrakit.group"
 
 Chance = Annotated[float, Field(ge=0)]
 """Below 1, a probability. From 1, every Nth call: 1 is every call, 3 every third. 0 is never."""

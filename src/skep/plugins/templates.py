@@ -22,9 +22,9 @@ from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec
 from skep.model.spec import Allocation
+from skep.plugins.registry import GROUP_TAG
 from skep.ports import Fetch
 from skep.specs.endpoints import shown_url
-
 
 TEXT_MAX = 1024 * 1024
 """Maximum characters of a result or intermediate string. Clouds limit user data to between 16 and 256 KiB."""
@@ -265,7 +265,6 @@ def _size_of_numbers(operator: str, left: int, right: int) -> int:
 # --- Init script templates
 
 FIELD = "InitScriptTemplateURL"
-GROUP_TAG = "infrakit.group"
 
 Values = Mapping[str, object]
 

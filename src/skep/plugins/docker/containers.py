@@ -11,8 +11,11 @@ from skep.model.engine import Container, EngineInfo
 from skep.model.errors import ConflictError, RejectedError, SkepError, UnavailableError
 from skep.model.json import Json, JsonObject
 from skep.plugins.docker.machine import CONTROLLER_LABEL, HOME_TAG, RECORD_LABEL, Folder, Machine, machine_of
-from skep.plugins.flavors.swarm_nodes import ASSOCIATION
+from skep.plugins.flavors.swarm_nodes import ASSOCIATION, CLUSTER_TAG
 from skep.ports import Clock, Engine, Engines
+
+log = structlog.get_logger()
+
 
 # --- Entrypoint script
 
@@ -215,14 +218,11 @@ def _mounts(machine: Machine, folder: str, *, shared_cgroups: bool) -> list[Json
 
 # --- Engine endpoints
 
-log = structlog.get_logger()
 
 ASK_AGAIN_S = 5.0
 """Retry interval for a machine without a socket. Its engine may be starting or hung."""
 
 SOCKET_POLL_S = 0.1
-
-_SWARM_TAG = "swarm-id"
 
 
 class Ways:
@@ -311,7 +311,7 @@ class Ways:
 def _remember(folder: Folder, info: EngineInfo) -> None:
     """Recreate the folder for the next start, and restore the lost Swarm tags from the machine's engine."""
     folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-    told = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), _SWARM_TAG: info.cluster_id}
+    told = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), CLUSTER_TAG: info.cluster_id}
     known = folder.tags()
     tags = {name: value for name, value in told.items() if value} | dict(known)
     if tags != known:

@@ -15,10 +15,8 @@ from skep.model.state import Life
 from skep.plugins.docker.containers import POLL_S, Containers, Ways
 from skep.plugins.docker.machine import (
     CONTROLLER_LABEL,
-    GROUP_TAG,
     HOME_TAG,
     RECORD_LABEL,
-    REQUEST_TAG,
     Folder,
     Machine,
     Wanted,
@@ -29,6 +27,7 @@ from skep.plugins.docker.machine import (
     wanted,
 )
 from skep.plugins.docker.networks import ROUTES_FILE, Networks, Route, as_address, check_address, clash, read_routes
+from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Clock, Engine, Engines
 
 # --- Copying images from the host to machines

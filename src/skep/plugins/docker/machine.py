@@ -18,18 +18,20 @@ from pydantic import AfterValidator, Field, StringConstraints
 from skep.model.errors import BugError, Fault, InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceSpec
+from skep.plugins.registry import GROUP_TAG
 from skep.specs.fields import ByteSize
 from skep.specs.go_json import GoDecodeError, fields
 from skep.specs.redaction import redacted
 from skep.specs.schema import Properties, read
+
+log = structlog.get_logger()
+
 
 # --- Names, and the record on the volume
 
 CONTROLLER_LABEL = "skep.controller"
 LOGICAL_ID_LABEL = "skep.logical-id"
 RECORD_LABEL = "skep.machine"
-GROUP_TAG = "infrakit.group"
-REQUEST_TAG = "skep.request"
 
 SHORT_DIGITS = 12
 """48 bits of a hash, enough to avoid collisions within one controller."""
@@ -91,7 +93,6 @@ def hostname_of(spec: InstanceSpec, name: str, *, logical_is_address: bool) -> s
 
 # --- Private folder
 
-log = structlog.get_logger()
 
 SOCKET_PATH_MAX = 107
 """Bytes in the path of a unix socket on Linux."""

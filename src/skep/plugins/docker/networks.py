@@ -13,7 +13,6 @@ from skep.model.json import JsonObject
 from skep.plugins.docker.machine import CONTROLLER_LABEL, WantedNetwork, machine_of
 from skep.ports import Engine
 
-
 DEFAULT_SUBNETS = tuple(IPv4Network((0x0AD50000 + index * 256, 24)) for index in range(256))
 """Default subnets, from 10.213.0.0/24 up. Swarm takes its overlay subnets from the start of 10.0.0.0/8."""
 

@@ -15,8 +15,8 @@ from skep.model.state import ClusterState, Health, Life, Role
 from skep.plugins.flavors.swarm_host import HostCluster
 from skep.plugins.flavors.swarm_nodes import (
     ASSOCIATION,
+    CLUSTER_TAG,
     GROUP_LABEL,
-    GROUP_TAG,
     LOGICAL_ID_LABEL,
     REPORT_S,
     Departure,
@@ -35,10 +35,9 @@ from skep.plugins.flavors.swarm_script import (
     read_swarm,
 )
 from skep.plugins.flavors.vanilla import attachments_of
+from skep.plugins.registry import GROUP_TAG
 from skep.plugins.templates import after, check_template, sample_spec, sample_values, script_of, template_values
 from skep.ports import Advance, Clock, Clusters, DrainRequest, Engines, Fetch
-
-CLUSTER_TAG = "swarm-id"
 
 PATIENCE_S = 2.0
 """Initial timeout for listing nodes. A leaderless Swarm blocks for up to 20 s, which must not delay restarts."""

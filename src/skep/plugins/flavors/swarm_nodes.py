@@ -20,7 +20,11 @@ from skep.model.json import JsonObject
 from skep.model.machine import InstanceDescription, MemberHealth
 from skep.model.service_drain import is_moved, is_settled, leaving, nodes_left, returned
 from skep.model.state import Health, Life, Phase, Role
+from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Advance, Clock, Clusters, DrainRequest, Engine
+
+log = structlog.get_logger()
+
 
 # --- Moving replicas off a node
 
@@ -168,10 +172,9 @@ class Moves:
 ASSOCIATION = "swarm-association-id"
 """Machine tag and engine label that link a machine to its node, as in InfraKit."""
 
+CLUSTER_TAG = "swarm-id"
 GROUP_LABEL = "skep.group"
 LOGICAL_ID_LABEL = "skep.logical-id"
-GROUP_TAG = "infrakit.group"
-REQUEST_TAG = "skep.request"
 STRAY = "node:"
 """ID prefix for a node without a machine. The node's ID follows."""
 REPORT_S = 300.0
@@ -294,7 +297,6 @@ def silent_since(nodes: Sequence[Node], before: Mapping[str, float], now_s: floa
 
 # --- Removing a node
 
-log = structlog.get_logger()
 
 DEMOTE_S = 60.0
 """Demotion timeout. SwarmKit retries every 5 s, so a slower demotion is blocked."""
@@ -305,7 +307,7 @@ MOVES_SHARE = 0.5
 """Share of the drain timeout for moving services before the drain."""
 
 # States of a task in which it has, or may still get, a process on its node.
-_LIVE = frozenset({"assigned", "accepted", "preparing", "ready", "starting", "running"})
+_LIVE = _ARRIVING | {"running"}
 
 
 class Departure:

@@ -19,36 +19,6 @@ from skep.model.errors import RefusedError, UnavailableError
 from skep.plugins.terraform.resource import Machine, decoded, init_in
 from skep.ports import Clock
 
-
-def writable_by_others(folder: Path) -> str:
-    """Return why other users can change the folder, or "".
-
-    Parent folders count, because write access there allows replacing it. A missing folder will get mode 0700.
-    """
-    place = folder.resolve()
-    while not place.exists():
-        place = place.parent
-    for one in (place, *place.parents):
-        status = one.stat()
-        if status.st_uid not in {0, os.geteuid()}:
-            return f"{one} belongs to another user"
-        is_shared = stat.S_IMODE(status.st_mode) & stat.S_IWOTH or _is_open_to_group(status)
-        is_protected = status.st_mode & stat.S_ISVTX and one != folder.resolve()
-        if is_shared and not is_protected:
-            return f"other users may write to {one}"
-    return ""
-
-
-def _is_open_to_group(status: os.stat_result) -> bool:
-    """Whether others can write through the group. A user's private group, as on Debian, does not count."""
-    if not status.st_mode & stat.S_IWGRP:
-        return False
-    with suppress(KeyError):
-        group, user = grp.getgrgid(status.st_gid), pwd.getpwuid(os.geteuid())
-        return group.gr_name != user.pw_name or bool(set(group.gr_mem) - {user.pw_name})
-    return True
-
-
 log = structlog.get_logger()
 
 _SUFFIX, _GOING = ".tf.json", ".tf.json.going"
@@ -104,8 +74,8 @@ class TerraformFolder:
                 name = entry.name.removesuffix(_GOING).removesuffix(_SUFFIX)
                 with suppress(FileNotFoundError):  # removed meanwhile
                     self._known[entry.name] = self._current(name, Path(entry.path), before.get(entry.name))
-        found = [(file, known.kept) for file, known in self._known.items() if known.kept is not None]
-        return {kept.machine.name: kept for _, kept in sorted(found, key=lambda item: not item[1].going)}
+        found = [known.kept for known in self._known.values() if known.kept is not None]
+        return {kept.machine.name: kept for kept in sorted(found, key=lambda kept: not kept.going)}
 
     def find(self, name: str) -> Kept | None:
         """Read one machine from its file."""
@@ -274,6 +244,35 @@ class TerraformFolder:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
             raise UnavailableError(f"could not create the folder {folder}: {error.strerror}") from error
+
+
+def writable_by_others(folder: Path) -> str:
+    """Return why other users can change the folder, or "".
+
+    Parent folders count, because write access there allows replacing it. A missing folder will get mode 0700.
+    """
+    place = folder.resolve()
+    while not place.exists():
+        place = place.parent
+    for one in (place, *place.parents):
+        status = one.stat()
+        if status.st_uid not in {0, os.geteuid()}:
+            return f"{one} belongs to another user"
+        is_shared = stat.S_IMODE(status.st_mode) & stat.S_IWOTH or _is_open_to_group(status)
+        is_protected = status.st_mode & stat.S_ISVTX and one != folder.resolve()
+        if is_shared and not is_protected:
+            return f"other users may write to {one}"
+    return ""
+
+
+def _is_open_to_group(status: os.stat_result) -> bool:
+    """Whether others can write through the group. A user's private group, as on Debian, does not count."""
+    if not status.st_mode & stat.S_IWGRP:
+        return False
+    with suppress(KeyError):
+        group, user = grp.getgrgid(status.st_gid), pwd.getpwuid(os.geteuid())
+        return group.gr_name != user.pw_name or bool(set(group.gr_mem) - {user.pw_name})
+    return True
 
 
 def names_of_others(entries: Iterable[os.DirEntry[str]]) -> list[str]:

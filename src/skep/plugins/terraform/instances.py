@@ -35,6 +35,9 @@ from skep.ports import Clock
 from skep.specs.redaction import redacted
 from skep.specs.schema import Properties, RawProperties, read
 
+log = structlog.get_logger()
+
+
 # --- Batches
 
 _HARMLESS = frozenset({"noop", "no-op", "read", "move"})
@@ -240,7 +243,6 @@ def _names_provider(error: Diagnostic, provider: str) -> bool:
 
 # --- Plugin
 
-log = structlog.get_logger()
 
 GATHER_S = 0.05
 """Requests within this window share one apply. A group requests its machines all at once."""

@@ -13,8 +13,9 @@ import msgspec
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
 from skep.plugins.cloud.tags import labelled, readable, unpacked
+from skep.plugins.registry import GROUP_TAG
 
-LOGICAL_ID_TAG, NAME_TAG, GROUP_TAG = "LogicalID", "Name", "infrakit.group"
+LOGICAL_ID_TAG, NAME_TAG = "LogicalID", "Name"
 
 Fields = dict[str, msgspec.Raw]
 """An object whose values stay as they were written."""

@@ -11,7 +11,7 @@ import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 
@@ -19,7 +19,7 @@ import msgspec
 
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import Json, RawJson
-from skep.plugins.file import kept
+from skep.plugins.file import compact_properties
 from skep.plugins.registry import numbered_name
 from skep.plugins.templates import render
 from skep.specs.go_json import go_string
@@ -72,12 +72,7 @@ def read_machine(properties: RawJson) -> Machine:
 
 
 def _object(properties: RawJson) -> dict[str, Json]:
-    try:
-        text = kept(properties)
-    except InvalidError as error:
-        raise InvalidError(
-            [replace(f, path=f.path.removeprefix("Properties").lstrip(".")) for f in error.faults]
-        ) from error
+    text = compact_properties(properties)
     written = json.loads(text)
     if not isinstance(written, dict | None):
         raise InvalidError([Fault("Invalid instance properties: must be an object")])

@@ -21,6 +21,9 @@ from skep.plugins.idle_timeout import unless_idle
 from skep.plugins.vagrant.layout import FULL, LOG, notes_folder
 from skep.specs.redaction import redacted
 
+log = structlog.get_logger()
+
+
 # --- Process record
 
 PROCESS = "process"
@@ -95,7 +98,6 @@ def _text(path: Path) -> str:
 
 # --- Commands
 
-log = structlog.get_logger()
 
 UP_IDLE_S = 3600.0
 """An idle timeout, because a box download can take any time. Vagrant limits its other waits itself."""
