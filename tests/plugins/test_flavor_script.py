@@ -9,22 +9,22 @@ from pathlib import Path
 
 import pytest
 
-from skep.plugins.flavors.swarm_script import Way, init_script
+from skep.plugins.flavors.swarm_script import JoinTarget, init_script
 
 GOLDEN = Path(__file__).parent.parent / "data" / "flavor"
 LABELS = {"swarm-association-id": "0123456789abcdef", "skep.group": "managers", "skep.logical-id": "10.20.0.10"}
 WORKER_LABELS = {"swarm-association-id": "fedcba9876543210", "skep.group": "workers", "disk": "ssd"}
 TOKEN = "SWMTKN-1-worker-secret"
 SCRIPTS = {
-    "found.sh": init_script(LABELS, "swarm-association-id", "", Way("10.20.0.10")),
+    "found.sh": init_script(LABELS, "swarm-association-id", "", JoinTarget("10.20.0.10")),
     "join-manager.sh": init_script(
-        LABELS, "swarm-association-id", "", Way("10.20.0.11", ("10.20.0.10:2377", "10.20.0.12:2377"), TOKEN)
+        LABELS, "swarm-association-id", "", JoinTarget("10.20.0.11", ("10.20.0.10:2377", "10.20.0.12:2377"), TOKEN)
     ),
     "join-worker.sh": init_script(
         WORKER_LABELS,
         "swarm-association-id",
         "service docker restart",
-        Way(None, ("10.20.0.10:2377",), TOKEN),
+        JoinTarget(None, ("10.20.0.10:2377",), TOKEN),
         "docker pull nginx:alpine",
     ),
 }
@@ -88,7 +88,7 @@ class Box:
         (root / "bin" / "docker").chmod(0o755)
 
     def run(
-        self, shell: Sequence[str], labels: dict[str, str], way: Way, refuses: str = "none", restart: str = ""
+        self, shell: Sequence[str], labels: dict[str, str], way: JoinTarget, refuses: str = "none", restart: str = ""
     ) -> str:
         script = init_script(labels, "swarm-association-id", restart or f"touch {self.root}/reloaded", way)
         script = script.replace("/etc/docker", str(self.root / "etc")).replace("wait_for 120", "wait_for 5")
@@ -138,7 +138,7 @@ def test_other_settings_and_labels_of_the_engine_stay(
     box = Box(tmp_path)
     if before is not None:
         box.config.write_text(before)
-    box.run(shell, LABELS, Way("10.20.0.10"))
+    box.run(shell, LABELS, JoinTarget("10.20.0.10"))
     ours = [f"{name}={value}" for name, value in LABELS.items()]
     labels: list[str] = after["labels"]  # type: ignore[assignment]
     wanted = [entry for label in labels for entry in (ours if label == "OURS" else [label])]
@@ -147,16 +147,16 @@ def test_other_settings_and_labels_of_the_engine_stay(
 
 def test_founding_happens_once_however_often_it_runs(tmp_path: Path, shell: list[str]) -> None:
     box = Box(tmp_path)
-    printed = box.run(shell, LABELS, Way("10.20.0.10")) + box.run(shell, LABELS, Way("10.20.0.10"))
+    printed = box.run(shell, LABELS, JoinTarget("10.20.0.10")) + box.run(shell, LABELS, JoinTarget("10.20.0.10"))
     assert box.calls("swarm") == ["docker swarm init --advertise-addr 10.20.0.10"]
     assert "SWMTKN" not in printed
 
 
 def test_labels_are_not_written_again_once_the_engine_has_them(tmp_path: Path, shell: list[str]) -> None:
     box = Box(tmp_path)
-    box.run(shell, LABELS, Way("10.20.0.10"))
+    box.run(shell, LABELS, JoinTarget("10.20.0.10"))
     (tmp_path / "reloaded").write_text("once")
-    box.run(shell, LABELS, Way("10.20.0.10"))
+    box.run(shell, LABELS, JoinTarget("10.20.0.10"))
     assert (tmp_path / "reloaded").read_text() == "once"
     assert len(box.calls("swarm init")) == 1
 
@@ -177,7 +177,7 @@ def test_the_script_waits_for_an_engine_whose_restart_returns_early(tmp_path: Pa
     (tmp_path / "bin" / "service").chmod(0o755)
     silent = '[ -e "$STUB/up" ] || { echo "docker was asked in vain" >> "$STUB/silence"; exit 1; }\n'
     (tmp_path / "bin" / "docker").write_text(STUB.replace("\n", f"\n{silent}", 1))
-    box.run(shell, LABELS, Way(None, ("10.0.0.1:2377",), TOKEN), restart="service docker restart")
+    box.run(shell, LABELS, JoinTarget(None, ("10.0.0.1:2377",), TOKEN), restart="service docker restart")
     calls = (tmp_path / "calls").read_text().splitlines()
     assert (tmp_path / "silence").exists()
     acts = [call.split()[:2] for call in calls if "system" in call or "service" in call]
@@ -187,13 +187,13 @@ def test_the_script_waits_for_an_engine_whose_restart_returns_early(tmp_path: Pa
 
 def test_an_address_is_advertised_and_a_name_is_not(tmp_path: Path, shell: list[str]) -> None:
     box = Box(tmp_path)
-    box.run(shell, LABELS, Way("manager-1"))
+    box.run(shell, LABELS, JoinTarget("manager-1"))
     assert box.calls("swarm") == ["docker swarm init"]
 
 
 def test_a_join_tries_the_next_manager_when_one_refuses(tmp_path: Path, shell: list[str]) -> None:
     box = Box(tmp_path)
-    way = Way("10.0.0.5", ("10.0.0.1:2377", "10.0.0.2:2377"), TOKEN)
+    way = JoinTarget("10.0.0.5", ("10.0.0.1:2377", "10.0.0.2:2377"), TOKEN)
     printed = box.run(shell, LABELS, way, refuses="10.0.0.1:2377")
     assert printed == "skep: the engine could not join: no route to host\n"
     assert (tmp_path / "state").read_text() == "active\n"
@@ -207,14 +207,14 @@ def test_a_join_tries_the_next_manager_when_one_refuses(tmp_path: Path, shell: l
 
 def test_a_token_is_no_argument_of_a_program(tmp_path: Path, shell: list[str]) -> None:
     box = Box(tmp_path)
-    box.run(shell, LABELS, Way(None, ("10.0.0.1:2377",), TOKEN))
+    box.run(shell, LABELS, JoinTarget(None, ("10.0.0.1:2377",), TOKEN))
     assert TOKEN not in (tmp_path / "calls").read_text()
 
 
 def test_a_client_without_a_way_to_the_api_joins_by_its_command(tmp_path: Path, shell: list[str]) -> None:
     box = Box(tmp_path)
     (tmp_path / "old").touch()
-    box.run(shell, LABELS, Way("10.0.0.5", ("10.0.0.1:2377",), TOKEN))
+    box.run(shell, LABELS, JoinTarget("10.0.0.5", ("10.0.0.1:2377",), TOKEN))
     joined = f"docker swarm join --token {TOKEN} --advertise-addr 10.0.0.5 10.0.0.1:2377"
     assert box.calls("swarm join") == [joined]
 

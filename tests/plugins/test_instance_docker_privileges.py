@@ -10,7 +10,7 @@ import pytest
 from skep.model.engine import Container, EngineInfo
 from skep.model.errors import ConflictError, RejectedError
 from skep.model.json import JsonObject
-from skep.plugins.docker.containers import Containers, Ways
+from skep.plugins.docker.containers import Containers, EngineEndpoints
 from skep.plugins.docker.machine import Folder, Machine
 from tests.plugins.test_instance_docker_values import MACHINE
 
@@ -73,7 +73,9 @@ class EngineOf:
 
 def containers(engine: EngineOf) -> Containers:
     clock = Clock()
-    return Containers(engine, engine, "me", engine.state_dir, clock, Ways(engine, engine, engine.state_dir, clock))
+    return Containers(
+        engine, engine, "me", engine.state_dir, clock, EngineEndpoints(engine, engine, engine.state_dir, clock)
+    )
 
 
 def machine(number: int) -> Machine:

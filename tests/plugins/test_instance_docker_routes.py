@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 from skep.clock import SystemClock
-from skep.plugins.docker.containers import Ways
+from skep.plugins.docker.containers import EngineEndpoints
 from skep.plugins.docker.machine import Folder
 
 MACHINE = "skep-me-0123456789ab"
@@ -23,6 +23,6 @@ async def test_a_manager_that_starts_without_a_leader_holds_no_listing() -> None
             listener.listen()
             await asyncio.Event().wait()
 
-        ways = Ways(Mock(), Mock(engine=lambda url: Mock(info=info)), Path(state), SystemClock())
+        ways = EngineEndpoints(Mock(), Mock(engine=lambda url: Mock(info=info)), Path(state), SystemClock())
         await ways.look({MACHINE: Mock(state="running")}, ())
         assert ways.url(MACHINE) == f"unix://{folder.socket}"

@@ -13,7 +13,7 @@ import pytest
 from skep.model.errors import UnavailableError
 from skep.model.state import Life
 from skep.plugins.vagrant.instances import VagrantInstances
-from skep.plugins.vagrant.process import STARTED, Vagrant, at_work
+from skep.plugins.vagrant.process import STARTED, Vagrant, running_pid
 from tests.conditions import until
 from tests.e2e.waiting import eventually
 from tests.fakes.vagrant import FakeVagrant
@@ -49,7 +49,7 @@ def killed_while_fetching(vagrant: FakeVagrant, folder: Path) -> str:
         maker.kill()
         maker.wait()
     name = vagrant.course()[0].split()[1]
-    assert at_work(folder / name) is not None
+    assert running_pid(folder / name) is not None
     return name
 
 
@@ -61,7 +61,7 @@ def sleeping(folder: Path, leads: bool) -> Iterator["subprocess.Popen[bytes]"]:
     command = ["/bin/sh", "-c", STARTED, "sh", str(folder / OTHER_FOLDER), "sleep", "600"]
     process = subprocess.Popen(command, start_new_session=leads)
     try:
-        eventually(lambda: at_work(folder / OTHER_FOLDER), process.pid, within_s=10)
+        eventually(lambda: running_pid(folder / OTHER_FOLDER), process.pid, within_s=10)
         yield process
     finally:
         process.kill()
@@ -97,7 +97,7 @@ async def test_one_that_heeds_no_interrupt_is_killed(vagrant: FakeVagrant, folde
     shutil.copy(folder / name / "process", folder.parent)
     plugin = VagrantInstances(folder, clock, None, Vagrant(vagrant.program, stop_within_s=0.2))
     await plugin.destroy(name)
-    assert at_work(folder.parent) is None
+    assert running_pid(folder.parent) is None
     assert (vagrant.course(), vagrant.machines(), names(folder)) == ([f"up {name}"], {}, [])
 
 
@@ -147,4 +147,4 @@ def test_a_vagrant_that_can_not_be_noted_makes_nothing_but_removes(tmp_path: Pat
 def test_what_is_not_whole_is_no_process(tmp_path: Path, text: str) -> None:
     """A process that died while it wrote has not become Vagrant."""
     (tmp_path / "process").write_text(text)
-    assert at_work(tmp_path) is None
+    assert running_pid(tmp_path) is None

@@ -38,11 +38,11 @@ _HTML = re.compile("[<>&\u2028\u2029]")
 
 _TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
 _STEP = "  "
-_DEEPER = ("\n  ", "\n    ", "\n      ")
+_NEWLINES = ("\n  ", "\n    ", "\n      ")
 """Line break, Go's prefix and the indentation of the closing brace, for each nesting level."""
 
 
-class _Kept(Properties):
+class _RawProperties(Properties):
     """Arbitrary properties, stored only for readers of the file."""
 
     properties: RawProperties = "null"
@@ -63,7 +63,7 @@ def compact_properties(properties: RawJson) -> str:
     try:
         if faults := read_json(properties.decode(errors="surrogateescape")).faults:
             raise InvalidError([replace(fault, line=0) for fault in faults])  # truncated JSON could pass below
-        return read(RawJson(b'{"Properties":' + properties + b"}"), _Kept, lenient=True).properties
+        return read(RawJson(b'{"Properties":' + properties + b"}"), _RawProperties, lenient=True).properties
     except InvalidError as error:
         raise InvalidError(
             [replace(f, path=f.path.removeprefix("Properties").lstrip(".")) for f in error.faults]
@@ -74,19 +74,19 @@ def encoded(name: str, spec: InstanceSpec, properties: str) -> str:
     """Format ID, LogicalID, Tags and Spec like Go's `json.MarshalIndent(v, "  ", "  ")`."""
     logical_id = "null" if spec.logical_id is None else go_string(spec.logical_id)
     inner = {
-        "Properties": _laid_out(properties, _DEEPER[2]),
-        "Tags": _tags(spec.tags, _DEEPER[2]),
+        "Properties": _indent_json(properties, _NEWLINES[2]),
+        "Tags": _tags(spec.tags, _NEWLINES[2]),
         "Init": go_string(spec.init),
         "LogicalID": logical_id,
-        "Attachments": _attachments(spec.attachments, _DEEPER[2]),
+        "Attachments": _attachments(spec.attachments, _NEWLINES[2]),
     }
     outer = {
         "ID": go_string(name),
         "LogicalID": logical_id,
-        "Tags": _tags(spec.tags, _DEEPER[1]),
-        "Spec": _object(inner, _DEEPER[1]),
+        "Tags": _tags(spec.tags, _NEWLINES[1]),
+        "Spec": _object(inner, _NEWLINES[1]),
     }
-    return _object(outer, _DEEPER[0])
+    return _object(outer, _NEWLINES[0])
 
 
 def decoded(text: bytes) -> tuple[Mapping[str, str], str | None]:
@@ -119,7 +119,7 @@ def _attachments(attachments: tuple[Attachment, ...], newline: str) -> str:
 
 
 @lru_cache(maxsize=256)
-def _laid_out(text: str, newline: str) -> str:
+def _indent_json(text: str, newline: str) -> str:
     """Indent the user's JSON. Empty objects and lists stay on one line."""
     parts: list[str] = []
     opened = False
@@ -143,7 +143,7 @@ def _laid_out(text: str, newline: str) -> str:
 _CLOSE_WRITE, _MOVED_FROM, _MOVED_TO, _DELETE = 0x8, 0x40, 0x80, 0x200
 _DELETE_SELF, _MOVE_SELF, _OVERFLOW, _IGNORED = 0x400, 0x800, 0x4000, 0x8000
 _WATCHED = _CLOSE_WRITE | _MOVED_FROM | _MOVED_TO | _DELETE | _DELETE_SELF | _MOVE_SELF
-_OVER = _DELETE_SELF | _MOVE_SELF | _IGNORED
+_FOLDER_GONE = _DELETE_SELF | _MOVE_SELF | _IGNORED
 """The folder itself is gone."""
 
 _HEADER = struct.Struct("iIII")
@@ -184,9 +184,9 @@ class FolderWatch:
                 await readable.wait()
                 readable.clear()
                 mask, names = _read(self._fd)
-                if names or mask & (_OVER | _OVERFLOW):
-                    yield frozenset() if mask & (_OVER | _OVERFLOW) else names
-                if mask & _OVER:
+                if names or mask & (_FOLDER_GONE | _OVERFLOW):
+                    yield frozenset() if mask & (_FOLDER_GONE | _OVERFLOW) else names
+                if mask & _FOLDER_GONE:
                     return
         finally:
             loop.remove_reader(self._fd)
@@ -222,7 +222,7 @@ LEFTOVER_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _Cached:
     """A cached file, valid while `mark` matches. `description` is None for an invalid file."""
 
     mark: tuple[int, int, int]
@@ -239,8 +239,8 @@ class FileInstances:
     def __init__(self, folder: Path) -> None:
         """The folder is created with the first machine. InfraKit's files in it count as machines too."""
         self._folder = folder
-        self._known: dict[str, _Known] = {}
-        self._there = asyncio.Event()
+        self._known: dict[str, _Cached] = {}
+        self._folder_exists = asyncio.Event()
         """Set if the folder existed at the last check."""
 
     async def validate(self, properties: RawJson) -> None:
@@ -250,7 +250,7 @@ class FileInstances:
         properties = _properties(spec.properties)
         name = numbered_name("instance", spec.tags.get(REQUEST_TAG, ""))
         try:
-            if self._look(name) is None:
+            if self._find(name) is None:
                 self._write(name, spec, encoded(name, spec, properties))
         except OSError as error:
             raise UnavailableError(f"could not write machine {name} into {self._folder}: {error.strerror}") from error
@@ -266,11 +266,11 @@ class FileInstances:
                 file.flush()
                 status = os.fstat(descriptor)
             fresh.replace(self._folder / name)
-            self._there.set()
+            self._folder_exists.set()
         except BaseException:
             fresh.unlink(missing_ok=True)
             raise
-        self._known[name] = _Known(_mark(status), _description(name, dict(spec.tags), spec.logical_id, status))
+        self._known[name] = _Cached(_mark(status), _description(name, dict(spec.tags), spec.logical_id, status))
 
     def _open_new(self, path: Path) -> int:
         flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
@@ -309,9 +309,9 @@ class FileInstances:
         try:
             entries = sorted(os.scandir(self._folder), key=lambda entry: entry.name)
         except FileNotFoundError:
-            self._there.clear()
+            self._folder_exists.clear()
             return []
-        self._there.set()
+        self._folder_exists.set()
         for entry in entries:
             with suppress(FileNotFoundError):  # removed meanwhile
                 if _NAME.fullmatch(entry.name):
@@ -321,7 +321,7 @@ class FileInstances:
                     (self._folder / entry.name).unlink()
         return [known.description for known in self._known.values() if known.description is not None]
 
-    def _look(self, name: str) -> InstanceDescription | None:
+    def _find(self, name: str) -> InstanceDescription | None:
         """Read one machine from its file, or return None."""
         try:
             status = os.lstat(self._folder / name)
@@ -331,17 +331,17 @@ class FileInstances:
             return None
         return known.description
 
-    def _current(self, name: str, status: os.stat_result, known: _Known | None) -> _Known:
+    def _current(self, name: str, status: os.stat_result, known: _Cached | None) -> _Cached:
         mark = _mark(status)
         if known is not None and known.mark == mark:
             return known
         try:
             if not stat.S_ISREG(status.st_mode):
                 raise ValueError("not a regular file")
-            return _Known(mark, _description(name, *decoded(self._read(name)), status))
+            return _Cached(mark, _description(name, *decoded(self._read(name)), status))
         except ValueError as error:
             log.warning("ignoring an invalid machine file", file=str(self._folder / name), error=str(error))
-        return _Known(mark, None)
+        return _Cached(mark, None)
 
     def _read(self, name: str) -> bytes:
         """Raise ValueError if the file is unreadable. Symlinks are not followed: skep does not own their targets."""
@@ -354,7 +354,7 @@ class FileInstances:
             raise ValueError(error.strerror) from error
 
     async def changes(self) -> AsyncIterator[str]:
-        await self._there.wait()
+        await self._folder_exists.wait()
         with FolderWatch(self._folder) as watch:
             yield ""
             async for names in watch.changes():
@@ -367,7 +367,7 @@ class FileInstances:
             return {""}
         machines = [name for name in names if _NAME.fullmatch(name)]
         before = [known.description for name in machines if (known := self._known.get(name))]
-        after = [self._look(name) for name in machines]
+        after = [self._find(name) for name in machines]
         groups = {item.tags.get(GROUP_TAG, "") for item in (*before, *after) if item is not None}
         return groups or ({""} if machines else set())
 

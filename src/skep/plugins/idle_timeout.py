@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 
-LOOK_S = 30.0
+POLL_S = 30.0
 """Interval between I/O measurements."""
 MOVING_BYTES = 1024 * 1024
 """Minimum I/O per interval that counts as progress. A process that only polls stays below it."""
@@ -26,7 +26,7 @@ async def unless_idle(
         before, idle_from_s = 0, loop.time()
         while True:
             left_s = idle_from_s + idle_s - loop.time()
-            await asyncio.wait({ending}, timeout=min(LOOK_S, max(0.0, left_s)))
+            await asyncio.wait({ending}, timeout=min(POLL_S, max(0.0, left_s)))
             if ending.done():
                 return ending.result()
             now = count(pid)

@@ -35,12 +35,12 @@ class PluginRegistry:
         self._instances = {_short(name, "instance"): plugin for name, plugin in instances.items()}
         self._flavors = {_short(name, "flavor"): plugin for name, plugin in flavors.items()}
         self._elsewhere, self._shadowed = elsewhere, shadowed
-        self._told: set[str] = set()
+        self._checked: set[str] = set()
 
     def instance(self, name: str) -> InstancePlugin:
         plugin = self._instances.get(_short(name, "instance"))
         if plugin is not None:
-            self._tell(name)
+            self._warn_if_shadowed(name)
             return plugin
         if self._elsewhere is not None:
             return self._elsewhere.instance(name)
@@ -49,17 +49,17 @@ class PluginRegistry:
     def flavor(self, name: str) -> FlavorPlugin:
         plugin = self._flavors.get(_short(name, "flavor"))
         if plugin is not None:
-            self._tell(name)
+            self._warn_if_shadowed(name)
             return plugin
         if self._elsewhere is not None:
             return self._elsewhere.flavor(name)
         raise _missing(name, "flavor", self._flavors)
 
-    def _tell(self, name: str) -> None:
+    def _warn_if_shadowed(self, name: str) -> None:
         """Warn once per name if it hides an external plugin."""
-        if name in self._told:
+        if name in self._checked:
             return
-        self._told.add(name)
+        self._checked.add(name)
         if other := self._shadowed(name):
             log.warning(
                 "a built-in plugin hides a running plugin of the same name; restart the latter with another --name",

@@ -98,7 +98,7 @@ class SimulatorInstances:
         self._watchers: list[_Watcher] = []
 
     async def validate(self, properties: RawJson) -> None:
-        _wanted(properties)
+        _parse(properties)
 
     async def boot(self, spec: InstanceSpec) -> str:
         return (await self._make(spec)).id
@@ -109,8 +109,8 @@ class SimulatorInstances:
             machine.spec = spec
             machine.inits += 1
             machine.start(self._clock.monotonic_s())
-            self._tell(machine)
-        if self._happens(machine.group, machine.wanted, _Act.ANSWER, machine.wanted.lose_provision):
+            self._notify(machine)
+        if self._should_fail(machine.group, machine.wanted, _Act.ANSWER, machine.wanted.lose_provision):
             raise UnavailableError(
                 f"machine {machine.id} was created, but the simulator dropped the response: LoseProvision"
             )
@@ -118,11 +118,11 @@ class SimulatorInstances:
 
     async def _make(self, spec: InstanceSpec) -> _Machine:
         """Find or create the request's machine, and wait for ProvisionDelay."""
-        wanted, request = _wanted(spec.properties), spec.tags.get(REQUEST_TAG, "")
+        wanted, request = _parse(spec.properties), spec.tags.get(REQUEST_TAG, "")
         machine = self._machines.get(_id(request)) if request else None
         now_s = self._clock.monotonic_s()
         if machine is None:
-            if self._happens(spec.tags.get(GROUP_TAG, ""), wanted, _Act.PROVISION, wanted.fail_provision):
+            if self._should_fail(spec.tags.get(GROUP_TAG, ""), wanted, _Act.PROVISION, wanted.fail_provision):
                 await self._clock.sleep(wanted.provision_delay)
                 raise RejectedError("the simulator refuses to create this machine: FailProvision")
             self._made += 1
@@ -132,7 +132,7 @@ class SimulatorInstances:
             await self._clock.sleep(left_s)
         return machine
 
-    def _happens(self, group: str, wanted: SimulatorProperties, act: _Act, chance: float) -> bool:
+    def _should_fail(self, group: str, wanted: SimulatorProperties, act: _Act, chance: float) -> bool:
         """Whether a fault occurs, by call count or from the group's own random sequence."""
         if chance >= 1:
             self._acts[group, act] += 1
@@ -147,22 +147,22 @@ class SimulatorInstances:
         now_s = self._clock.monotonic_s()
         if machine is None or machine.life(now_s) is Life.GONE:
             raise NotFoundError(f"could not start machine {instance}: it does not exist")
-        if self._happens(machine.group, machine.wanted, _Act.START, machine.wanted.fail_start):
+        if self._should_fail(machine.group, machine.wanted, _Act.START, machine.wanted.fail_start):
             raise RejectedError(f"the simulator refuses to start machine {instance}: FailStart")
         if machine.life(now_s) is Life.STOPPED:
             machine.start(now_s)
-            self._tell(machine)
+            self._notify(machine)
 
     async def destroy(self, instance: str) -> None:
         machine = self._machines.get(instance)
         if machine is None:
             return
-        if self._happens(machine.group, machine.wanted, _Act.DESTROY, machine.wanted.fail_destroy):
+        if self._should_fail(machine.group, machine.wanted, _Act.DESTROY, machine.wanted.fail_destroy):
             raise RejectedError(f"the simulator refuses to destroy machine {instance}: FailDestroy")
         if machine.wanted.destroy_delay:
             await self._clock.sleep(machine.wanted.destroy_delay)
         if self._machines.pop(instance, None):
-            self._tell(machine)
+            self._notify(machine)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         now_s = self._clock.monotonic_s()
@@ -175,22 +175,22 @@ class SimulatorInstances:
         """Stop a machine now, as DieAfter would."""
         machine = self._machines[instance]
         machine.over_s = self._clock.monotonic_s()
-        self._tell(machine)
+        self._notify(machine)
 
     def inits(self, instance: str) -> int:
         """How often the machine was given its Init."""
         return self._machines[instance].inits
 
-    def _tell(self, machine: _Machine) -> None:
+    def _notify(self, machine: _Machine) -> None:
         for watcher in self._watchers:
-            watcher.told(machine)
+            watcher.notify(machine)
 
     async def changes(self) -> AsyncIterator[str]:
         watcher = _Watcher(self._clock)
         self._watchers.append(watcher)
         try:
             for machine in self._machines.values():
-                watcher.told(machine)
+                watcher.notify(machine)
             while True:
                 for group in await watcher.groups():
                     yield group
@@ -204,22 +204,22 @@ class _Watcher:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._due: list[tuple[float, str]] = []
-        self._news = asyncio.Event()
+        self._changed = asyncio.Event()
 
-    def told(self, machine: _Machine) -> None:
+    def notify(self, machine: _Machine) -> None:
         moments = (self._clock.monotonic_s(), machine.up_s, machine.over_s)
         for moment_s in (m for m in moments if m != math.inf):
             heapq.heappush(self._due, (moment_s, machine.group))
-        self._news.set()
+        self._changed.set()
 
     async def groups(self) -> set[str]:
         """Wait until changes are due, and return their groups."""
-        while not (found := self._taken(self._clock.monotonic_s())):
-            self._news.clear()
+        while not (found := self._pop_due(self._clock.monotonic_s())):
+            self._changed.clear()
             await self._until(self._due[0][0] if self._due else None)
         return found
 
-    def _taken(self, now_s: float) -> set[str]:
+    def _pop_due(self, now_s: float) -> set[str]:
         found = set()
         while self._due and self._due[0][0] <= now_s:
             found.add(heapq.heappop(self._due)[1])
@@ -227,7 +227,7 @@ class _Watcher:
 
     async def _until(self, moment_s: float | None) -> None:
         """Wait until `moment_s` or the next change."""
-        waits: list[asyncio.Future[object]] = [asyncio.ensure_future(self._news.wait())]
+        waits: list[asyncio.Future[object]] = [asyncio.ensure_future(self._changed.wait())]
         if moment_s is not None:
             waits.append(asyncio.ensure_future(self._clock.sleep(moment_s - self._clock.monotonic_s())))
         try:
@@ -238,7 +238,7 @@ class _Watcher:
 
 
 @lru_cache(maxsize=1024)
-def _wanted(properties: RawJson) -> SimulatorProperties:
+def _parse(properties: RawJson) -> SimulatorProperties:
     return read(properties, SimulatorProperties)
 
 

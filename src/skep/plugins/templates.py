@@ -56,7 +56,7 @@ _FILTERS = frozenset(
 Value = TypeVar("Value")
 
 _TOKEN = re.compile(r"SWMTKN-[\w-]+")
-_PLACE = "<template>"
+_FILENAME = "<template>"
 
 
 def render(text: str, name: str, values: Mapping[str, object]) -> str:
@@ -84,7 +84,7 @@ def _line(traceback: TracebackType | None) -> int:
     """Return the template line that Jinja2 recorded in the traceback."""
     line = 0
     while traceback is not None:
-        if traceback.tb_frame.f_code.co_filename == _PLACE:
+        if traceback.tb_frame.f_code.co_filename == _FILENAME:
             line = traceback.tb_lineno
         traceback = traceback.tb_next
     return line
@@ -131,7 +131,7 @@ class _Environment(SandboxedEnvironment):
     def call(self, context: Any, obj: Any, *args: Any, **kwargs: Any) -> Any:
         self._step()
         for item in (getattr(obj, "__self__", None), *args, *kwargs.values()):
-            self._light(item)
+            self._charge(item)
         return super().call(context, obj, *args, **kwargs)
 
     def is_safe_attribute(self, obj: Any, attr: str, value: Any) -> bool:
@@ -143,7 +143,7 @@ class _Environment(SandboxedEnvironment):
         """Disable str.format. Jinja2 allows it, but it can build huge strings."""
 
     def call_binop(self, context: Any, operator: str, left: Any, right: Any) -> Any:
-        self._worked(_size_of(operator, left, right))
+        self._add_work(_size_of(operator, left, right))
         return super().call_binop(context, operator, left, right)
 
     def _step(self) -> None:
@@ -151,22 +151,22 @@ class _Environment(SandboxedEnvironment):
         if self._steps > STEPS_MAX:
             raise SecurityError(f"the template takes more than {STEPS_MAX} steps")
 
-    def _worked(self, characters: int) -> None:
+    def _add_work(self, characters: int) -> None:
         self._work += characters
         if self._work > WORK_MAX:
             raise SecurityError(f"the template processes more than {WORK_MAX} characters")
 
-    def _light(self, value: Value, work: int = 1) -> Value:
+    def _charge(self, value: Value, work: int = 1) -> Value:
         """Count the value's full size as work, and return it. A list may repeat one long string many times."""
         weight = _weight(value)
         if weight > TEXT_MAX:
             raise SecurityError(f"a value may have at most {TEXT_MAX} characters")
-        self._worked(work * weight)
+        self._add_work(work * weight)
         return value
 
     def _compared(self, value: object) -> object:
         """Templates can call this filter, so it must not accept a cost factor."""
-        return self._light(value)
+        return self._charge(value)
 
     def _bounded(self, filter: Callable[..., Any]) -> Callable[..., Any]:
         """Wrap a filter to count its arguments, which it may convert to strings, and the items it yields."""
@@ -174,7 +174,7 @@ class _Environment(SandboxedEnvironment):
         @wraps(filter)
         def bounded(*args: Any, **kwargs: Any) -> Any:
             for arg in (*args, *kwargs.values()):
-                self._light(arg, FILTER_WORK)
+                self._charge(arg, FILTER_WORK)
             result = filter(*args, **kwargs)
             return self._counted(result) if isinstance(result, Iterator) else result
 
@@ -192,11 +192,11 @@ class _Environment(SandboxedEnvironment):
         return numbers
 
     def _concatenated(self, parts: Iterable[object]) -> str:
-        return _limited([str(self._light(part)) for part in parts])
+        return _limited([str(self._charge(part)) for part in parts])
 
     def _written(self, value: object) -> object:
         """Count every output value, including the output of macros and `set` blocks."""
-        self._characters += len(value if isinstance(value, str) else str(self._light(value)))
+        self._characters += len(value if isinstance(value, str) else str(self._charge(value)))
         if self._characters > TEXT_MAX:
             raise SecurityError(f"the template produces more than {TEXT_MAX} characters")
         return value
@@ -308,10 +308,10 @@ def sample_spec(allocation: Allocation) -> InstanceSpec:
 def sample_values(properties: RawJson, allocation: Allocation) -> dict[str, object]:
     """Return the variables of `sample_spec`. Any tag or property resolves, as the real ones are not known yet."""
     values = template_values(properties, sample_spec(allocation), allocation)
-    return values | {"INSTANCE": {"Tags": _Whatever(), "Init": "", "Properties": _Whatever()}}
+    return values | {"INSTANCE": {"Tags": _AnyKeyMap(), "Init": "", "Properties": _AnyKeyMap()}}
 
 
-class _Whatever(dict[str, object]):
+class _AnyKeyMap(dict[str, object]):
     """An iterable map that contains every key."""
 
     def __missing__(self, key: str) -> object:

@@ -33,7 +33,7 @@ PAUSE_MAX_S = 60.0
 """Back-off after a rate limit. It doubles with each retry, unless the cloud names a delay."""
 CHOICES_S = 3600.0
 """Cache lifetime for sizes and locations, which rarely change."""
-TOLD_MAX = 20
+CHOICES_SHOWN_MAX = 20
 TEXT_CHARS_MAX = 1000
 
 _PREFIX = "SKEP_CLOUD_"
@@ -155,8 +155,8 @@ class Account:
         for choice in choices:
             if wanted in (str(choice.id), choice.name):
                 return choice
-        known = ", ".join(sorted(str(choice.id) for choice in choices)[:TOLD_MAX])
-        more = f" and {len(choices) - TOLD_MAX} more" if len(choices) > TOLD_MAX else ""
+        known = ", ".join(sorted(str(choice.id) for choice in choices)[:CHOICES_SHOWN_MAX])
+        more = f" and {len(choices) - CHOICES_SHOWN_MAX} more" if len(choices) > CHOICES_SHOWN_MAX else ""
         raise RejectedError(f"{self.provider} has no {kind} {wanted}; it has {known}{more}")
 
     async def call(self, what: str, act: Callable[[Driver], T], init: str = "") -> T:
@@ -172,7 +172,7 @@ class Account:
                 raise UnavailableError(text) from error
             except Exception as error:  # libcloud's drivers raise arbitrary exceptions
                 if not (left and _is_throttled(error)):
-                    raise self._told(what, error, init) from None  # the original error may contain secrets
+                    raise self._translate_error(what, error, init) from None  # the original error may contain secrets
                 wait_s = min(getattr(error, "retry_after", 0) or pause_s, PAUSE_MAX_S)
             log.info("rate-limited by the cloud; retrying", provider=self.provider, wait_s=wait_s)
             await self._clock.sleep(wait_s)
@@ -181,19 +181,19 @@ class Account:
 
     async def _in_thread(self, act: Callable[[Driver], T]) -> T:
         async with asyncio.timeout(self._timeout_s):
-            return await asyncio.get_running_loop().run_in_executor(self._threads, self._used, act)
+            return await asyncio.get_running_loop().run_in_executor(self._threads, self._with_driver, act)
 
-    def _used(self, act: Callable[[Driver], T]) -> T:
+    def _with_driver(self, act: Callable[[Driver], T]) -> T:
         try:
             driver = self._idle.pop()
         except IndexError:
-            driver = self._opened()
+            driver = self._open_driver()
         try:
             return act(driver)
         finally:
             self._idle.append(driver)
 
-    def _opened(self) -> Driver:
+    def _open_driver(self) -> Driver:
         """Open a driver. Raise RejectedError, with secrets redacted, if it does not accept the arguments."""
         try:
             return self._make()
@@ -201,7 +201,7 @@ class Account:
             text = f"libcloud's driver for {self.provider} does not accept the fields of these credentials: {error}"
             raise RejectedError(redacted(text, (), self._secrets)) from None
 
-    def _told(self, what: str, error: Exception, init: str) -> SkepError:
+    def _translate_error(self, what: str, error: Exception, init: str) -> SkepError:
         words = str(getattr(error, "value", None) or getattr(error, "message", None) or error) or type(error).__name__
         text = redacted(words, [init], self._secrets)[-TEXT_CHARS_MAX:]
         told = f"could not {what} on {self.provider}: {text}"

@@ -30,7 +30,7 @@ LOGICAL_ID_TAG, MACHINE_TAG = "LogicalID", "skep.machine"
 
 LAG_S = 600.0
 """How long a listing may lag behind a create or destroy. Clouds are eventually consistent."""
-LOOKS, LOOK_PAUSE_S = 4, 5.0
+POLLS, POLL_S = 4, 5.0
 """Number and interval of checks for a machine whose create call got no response."""
 LISTED_WITHIN_S = 120.0
 """Deadline for a location's first machine to be listed. This normally takes seconds."""
@@ -70,14 +70,14 @@ class _Machine:
 
 
 @dataclass(frozen=True, slots=True)
-class _News:
+class _RecentChange:
     """A recent create or destroy that listings may not show yet. `machine` is None after a destroy."""
 
     until_s: float
     machine: _Machine | None
 
 
-_Place = tuple[str, str]
+_Location = tuple[str, str]
 """Provider and location."""
 
 
@@ -87,14 +87,14 @@ class CloudInstances:
     def __init__(self, accounts: Mapping[str, Account], clock: Clock, *, lenient: bool = False) -> None:
         """`lenient` ignores unknown properties, as InfraKit does."""
         self._accounts, self._clock, self._lenient = accounts, clock, lenient
-        self._news: dict[str, _News] = {}
-        self._making: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._recent: dict[str, _RecentChange] = {}
+        self._name_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """Locks that serialise create calls for the same machine name."""
-        self._listable: set[_Place] = set()
+        self._listable: set[_Location] = set()
         """Locations whose machines have appeared in a listing."""
-        self._unlisted: dict[_Place, tuple[float, str]] = {}
+        self._unlisted: dict[_Location, tuple[float, str]] = {}
         """Blocked locations, with expiry time and reason."""
-        self._trying: dict[_Place, asyncio.Lock] = {}
+        self._location_locks: dict[_Location, asyncio.Lock] = {}
 
     async def validate(self, properties: RawJson) -> None:
         self._wanted(properties)
@@ -104,40 +104,40 @@ class CloudInstances:
         wanted = self._wanted(spec.properties)
         account = self._accounts[wanted.properties.provider]
         name = _name(wanted.properties.name_prefix, spec.tags.get(REQUEST_TAG, ""))
-        lock = self._making.get(name) or self._making.setdefault(name, asyncio.Lock())
+        lock = self._name_locks.get(name) or self._name_locks.setdefault(name, asyncio.Lock())
         async with lock:
-            return await self._found(account, name) or await self._make_listable(account, wanted, name, spec)
+            return await self._find(account, name) or await self._create_verified(account, wanted, name, spec)
 
-    async def _found(self, account: Account, name: str) -> str:
+    async def _find(self, account: Account, name: str) -> str:
         """Return the lowest ID with this name, or "". The group removes any duplicate."""
         return min((machine.id for machine in await self._machines(account) if machine.name == name), default="")
 
-    async def _make_listable(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
+    async def _create_verified(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
         """Create a machine. In a new location, others wait until the first appears in a listing.
 
         A machine that is never listed would be recreated forever and never destroyed.
         """
         place = account.provider, wanted.properties.location
-        async with self._trying.setdefault(place, asyncio.Lock()):
+        async with self._location_locks.setdefault(place, asyncio.Lock()):
             if place not in self._listable:
                 until_s, reason = self._unlisted.get(place, (0.0, ""))
                 if self._clock.monotonic_s() < until_s:
                     raise RejectedError(reason)
-                instance = await self._make(account, wanted, name, spec)
+                instance = await self._create(account, wanted, name, spec)
                 await self._check_listed(account, instance, place)
                 self._listable.add(place)
                 return instance
-        return await self._make(account, wanted, name, spec)
+        return await self._create(account, wanted, name, spec)
 
-    async def _check_listed(self, account: Account, instance: str, place: _Place) -> None:
+    async def _check_listed(self, account: Account, instance: str, place: _Location) -> None:
         """Destroy the machine and raise RejectedError if it never appears in a listing.
 
         If listing or destroying fails, the machine stays cached, so that it is not created twice.
         """
-        news = self._news.get(instance)
-        if news is None or news.machine is None:  # a listing has shown it
+        change = self._recent.get(instance)
+        if change is None or change.machine is None:  # a listing has shown it
             return
-        self._news[instance] = replace(news, until_s=math.inf)
+        self._recent[instance] = replace(change, until_s=math.inf)
         deadline_s = self._clock.monotonic_s() + LISTED_WITHIN_S
         while True:
             nodes = await account.nodes()
@@ -146,10 +146,10 @@ class CloudInstances:
                 return
             if self._clock.monotonic_s() >= deadline_s:
                 break
-            await self._clock.sleep(LOOK_PAUSE_S)
-        made = news.machine.node
+            await self._clock.sleep(POLL_S)
+        made = change.machine.node
         await account.call(f"destroy machine {instance}", lambda driver: driver.destroy_node(made))
-        self._news.pop(instance, None)
+        self._recent.pop(instance, None)
         reason = (
             f"machine {instance} was created and then destroyed: {account.provider} does not list it with its tags. "
             f"Check that the credentials cover {place[1] or 'its location'}. No machine is "
@@ -160,10 +160,10 @@ class CloudInstances:
 
     def _shorten(self, instance: str) -> None:
         """A listing has shown the machine: after the usual lag, listings decide whether it exists."""
-        if (news := self._news.get(instance)) is not None:
-            self._news[instance] = replace(news, until_s=min(news.until_s, self._clock.monotonic_s() + LAG_S))
+        if (change := self._recent.get(instance)) is not None:
+            self._recent[instance] = replace(change, until_s=min(change.until_s, self._clock.monotonic_s() + LAG_S))
 
-    async def _make(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
+    async def _create(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
         properties = wanted.properties
         tags = {**spec.tags, MACHINE_TAG: name}
         if spec.logical_id is not None:
@@ -183,14 +183,14 @@ class CloudInstances:
                 return found
             raise
         machine = _Machine(_id(account, node), name, node, dict(spec.tags), spec.logical_id)
-        self._news[machine.id] = _News(self._clock.monotonic_s() + LAG_S, machine)
+        self._recent[machine.id] = _RecentChange(self._clock.monotonic_s() + LAG_S, machine)
         return machine.id
 
     async def _appeared(self, account: Account, name: str) -> str:
         """Poll for a machine whose create call got no response. Return its ID, or ""."""
-        for _ in range(LOOKS):
-            await self._clock.sleep(LOOK_PAUSE_S)
-            if found := await self._found(account, name):
+        for _ in range(POLLS):
+            await self._clock.sleep(POLL_S)
+            if found := await self._find(account, name):
                 return found
         return ""
 
@@ -203,7 +203,7 @@ class CloudInstances:
         if found is not None:
             node = found.node
             await account.call(f"destroy machine {instance}", lambda driver: driver.destroy_node(node))
-            self._news[instance] = _News(self._clock.monotonic_s() + LAG_S, None)
+            self._recent[instance] = _RecentChange(self._clock.monotonic_s() + LAG_S, None)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """List all accounts. Fail if any is unreachable, because a partial list would cause duplicates."""
@@ -219,16 +219,16 @@ class CloudInstances:
         for id in listed.keys() | ended:
             self._shorten(id)
         now_s = self._clock.monotonic_s()
-        self._news = {
-            id: replace(news, machine=None) if id in ended else news
-            for id, news in self._news.items()
-            if news.until_s > now_s
+        self._recent = {
+            id: replace(change, machine=None) if id in ended else change
+            for id, change in self._recent.items()
+            if change.until_s > now_s
         }
-        for id, news in self._news.items():
-            if news.machine is None:
+        for id, change in self._recent.items():
+            if change.machine is None:
                 listed.pop(id, None)
             elif id.startswith(f"{account.provider}:"):
-                listed.setdefault(id, news.machine)
+                listed.setdefault(id, change.machine)
         return list(listed.values())
 
     def _wanted(self, properties: RawJson) -> _Wanted:

@@ -219,13 +219,13 @@ def _mounts(machine: Machine, folder: str, *, shared_cgroups: bool) -> list[Json
 # --- Engine endpoints
 
 
-ASK_AGAIN_S = 5.0
+PROBE_RETRY_S = 5.0
 """Retry interval for a machine without a socket. Its engine may be starting or hung."""
 
 SOCKET_POLL_S = 0.1
 
 
-class Ways:
+class EngineEndpoints:
     """Tracks how to reach each machine's engine. Refreshed with each listing.
 
     The normal endpoint is the socket in the machine's folder. If the state directory is removed or replaced by a copy,
@@ -266,7 +266,7 @@ class Ways:
         if self._detached.get(machine) == container.id:
             return False
         now_s = self._clock.monotonic_s()
-        if now_s - self._asked.get(machine, -ASK_AGAIN_S) < ASK_AGAIN_S:
+        if now_s - self._asked.get(machine, -PROBE_RETRY_S) < PROBE_RETRY_S:
             return False
         self._asked[machine] = now_s
         return True
@@ -305,10 +305,10 @@ class Ways:
             return
         self._detached[machine] = container.id
         log.info("machine socket is missing; using the host's engine until the machine restarts", machine=machine)
-        _remember(Folder.of(self._state_dir, machine), info)
+        _restore_folder(Folder.of(self._state_dir, machine), info)
 
 
-def _remember(folder: Folder, info: EngineInfo) -> None:
+def _restore_folder(folder: Folder, info: EngineInfo) -> None:
     """Recreate the folder for the next start, and restore the lost Swarm tags from the machine's engine."""
     folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
     told = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), CLUSTER_TAG: info.cluster_id}
@@ -335,7 +335,7 @@ def _listens(path: Path) -> bool:
 BOOT_TIMEOUT_S = 60.0
 """A nested engine responds after 1 to 2 s, or about 15 s when ten start on two cores."""
 POLL_S = 0.05
-LOOK_S = 0.5
+ALIVE_POLL_S = 0.5
 """How often to check that a starting machine still runs. Kept low, because the host's engine is busy then."""
 LOG_LINES = 5
 
@@ -346,17 +346,23 @@ class Containers:
     """One controller's machine containers. They are privileged if the engine allows it, or else get CAPABILITIES."""
 
     def __init__(
-        self, engine: Engine, engines: Engines, controller: str, state_dir: Path, clock: Clock, ways: Ways
+        self,
+        engine: Engine,
+        engines: Engines,
+        controller: str,
+        state_dir: Path,
+        clock: Clock,
+        endpoints: EngineEndpoints,
     ) -> None:
         self._engine = engine
         self._engines = engines
         self._controller = controller
         self._state_dir = state_dir
         self._clock = clock
-        self._ways = ways
+        self._endpoints = endpoints
         self._privileged: bool | None = None
         self._cgroup_version = ""
-        self._finding_out = asyncio.Lock()
+        self._probe_lock = asyncio.Lock()
 
     async def all(self) -> dict[str, Container]:
         """Return the containers by machine name. Workload containers have no record and are excluded."""
@@ -374,7 +380,7 @@ class Containers:
         """
         folder = Folder.of(self._state_dir, machine.name)
         existing = await self.find(machine.name)
-        if self._ways.is_detached(machine.name, existing):
+        if self._endpoints.is_detached(machine.name, existing):
             return
         if existing is None or existing.state != "running":
             folder.make()
@@ -392,7 +398,7 @@ class Containers:
             return
         if existing is not None:
             await self._engine.remove_container(machine.name)
-        async with self._finding_out:  # concurrent boots probe only once
+        async with self._probe_lock:  # concurrent boots probe only once
             if self._privileged is None:
                 self._privileged = await self._tried_privileged(machine, folder)
         await self._create(machine, folder, privileged=self._privileged)
@@ -422,13 +428,13 @@ class Containers:
         """Wait for the machine's engine. Raise RejectedError if the machine exits, or UnavailableError on timeout."""
         inner = self._engines.engine(f"unix://{folder.socket}")
         end_s = self._clock.monotonic_s() + BOOT_TIMEOUT_S
-        look_s = self._clock.monotonic_s() + LOOK_S
+        look_s = self._clock.monotonic_s() + ALIVE_POLL_S
         while (now_s := self._clock.monotonic_s()) < end_s:
             if folder.socket.exists() and await _answers(inner):
                 return
             if now_s >= look_s:
                 await self._check_alive(name)
-                look_s = now_s + LOOK_S
+                look_s = now_s + ALIVE_POLL_S
             await self._clock.sleep(POLL_S)
         raise UnavailableError(f"the engine of machine {name} did not answer within {BOOT_TIMEOUT_S:g} s of its start")
 

@@ -12,7 +12,7 @@ from skep.model.errors import ConflictError, InvalidError, NotFoundError, Reject
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.docker.containers import POLL_S, Containers, Ways
+from skep.plugins.docker.containers import POLL_S, Containers, EngineEndpoints
 from skep.plugins.docker.machine import (
     CONTROLLER_LABEL,
     HOME_TAG,
@@ -44,7 +44,7 @@ def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[st
     return [image for image, name in names.items() if name in host and machine.get(name) != host[name]]
 
 
-def check_held(images: Sequence[str], host: Mapping[str, str]) -> None:
+def check_present(images: Sequence[str], host: Mapping[str, str]) -> None:
     """Raise RejectedError if the host's engine lacks any of the images."""
     if missing := [image for image in images if tagged(image) not in host]:
         raise RejectedError(f"this host's engine has no image {', '.join(missing)}: pull or build it there first")
@@ -108,8 +108,8 @@ class DockerInstances:
         self._node_image = node_image
         self._clock = clock
         self._networks = Networks(engine, controller, routes)
-        self._ways = Ways(engine, engines, state_dir, clock)
-        self._containers = Containers(engine, engines, controller, state_dir, clock, self._ways)
+        self._endpoints = EngineEndpoints(engine, engines, state_dir, clock)
+        self._containers = Containers(engine, engines, controller, state_dir, clock, self._endpoints)
         self._booting: set[str] = set()
         self._loaded: dict[tuple[str, str], tuple[str, str]] = {}
         self._scripts: dict[str, str] = {}
@@ -140,7 +140,7 @@ class DockerInstances:
             if machine := (await self._machines()).get(name):
                 await self._revive(machine)
             else:
-                await self._make(name, spec)
+                await self._create(name, spec)
         finally:
             self._booting.discard(name)
         return name
@@ -152,18 +152,18 @@ class DockerInstances:
         await self._containers.run(machine)
         if machine.name not in await self._machines():
             # The engine created an empty volume instead, without the labels that identify the machine.
-            await self._forget(machine)
+            await self._remove(machine)
             raise NotFoundError(f"the disk of machine {machine.name} was removed while it was being started")
 
-    async def _make(self, name: str, spec: InstanceSpec) -> None:
+    async def _create(self, name: str, spec: InstanceSpec) -> None:
         """Create a machine. If its address is taken, try the next, unless the logical ID fixes the address."""
         tried: set[str] = set()
         while True:
-            machine = await self._remember(name, spec, tried)
+            machine = await self._record(name, spec, tried)
             try:
                 await self._containers.run(machine)
             except (ConflictError, RejectedError, NotFoundError) as error:
-                await self._forget(machine)
+                await self._remove(machine)
                 tried.add(machine.address)
                 is_final = machine.address == spec.logical_id or len(tried) == ADDRESS_ATTEMPTS
                 if is_final or not isinstance(error, ConflictError):
@@ -171,7 +171,7 @@ class DockerInstances:
             else:
                 return
 
-    async def _remember(self, name: str, spec: InstanceSpec, tried: set[str]) -> Machine:
+    async def _record(self, name: str, spec: InstanceSpec, tried: set[str]) -> Machine:
         """Record the machine in the labels of a new volume, before its container and folder exist."""
         await self._clear_folders()
         wanted = self._wanted(spec.properties)
@@ -255,9 +255,9 @@ class DockerInstances:
 
     async def destroy(self, instance: str) -> None:
         if machine := (await self._machines()).get(instance):
-            await self._forget(machine)
+            await self._remove(machine)
 
-    async def _forget(self, machine: Machine) -> None:
+    async def _remove(self, machine: Machine) -> None:
         """Remove the machine, its network if now unused, and its volume.
 
         The volume holds the record and goes last, so that an interrupted removal can be resumed.
@@ -290,7 +290,7 @@ class DockerInstances:
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         machines = await self._machines()
         containers = await self._containers.all()
-        await self._ways.look(containers, self._booting)
+        await self._endpoints.look(containers, self._booting)
         described = [self._description(machine, containers.get(name)) for name, machine in machines.items()]
         return [item for item in described if tags.items() <= item.tags.items()]
 
@@ -298,7 +298,7 @@ class DockerInstances:
         folder = self._folder(machine.name)
         state = container.state if container else ""
         # Without the folder, the result of Init is unknown. Assume success and let the flavor judge the health.
-        done = folder.is_done or self._ways.is_detached(machine.name, container)
+        done = folder.is_done or self._endpoints.is_detached(machine.name, container)
         life = life_of(state, booting=machine.name in self._booting, done=done)
         return InstanceDescription(
             id=machine.name,
@@ -315,10 +315,10 @@ class DockerInstances:
         return Folder.of(self._state_dir, name)
 
     async def endpoint(self, instance: str) -> str | None:
-        return self._ways.url(instance) if self._folder(instance).path.is_dir() else None
+        return self._endpoints.url(instance) if self._folder(instance).path.is_dir() else None
 
     async def outdated_images(self, instance: str, images: Sequence[str]) -> Sequence[str]:
-        host, held = await self._engine.image_ids(), await self._ways.inner(instance).image_ids()
+        host, held = await self._engine.image_ids(), await self._endpoints.inner(instance).image_ids()
         return [
             image
             for image in outdated(images, host, held)
@@ -327,8 +327,8 @@ class DockerInstances:
 
     async def load_images(self, instance: str, images: Sequence[str]) -> None:
         host = await self._engine.image_ids()
-        check_held(images, host)
-        inner = self._ways.inner(instance)
+        check_present(images, host)
+        inner = self._endpoints.inner(instance)
         await copy_images(self._engine, inner, images)
         held = await inner.image_ids()
         # Different image stores give one image different IDs. Remember the pair as equal.

@@ -264,7 +264,7 @@ class Wanted:
     cpus: float
 
 
-def _refuse_infrakits(properties: RawJson) -> None:
+def _reject_config(properties: RawJson) -> None:
     """Reject `Config`, which InfraKit's `docker` plugin requires to describe an arbitrary container.
 
     Ignoring it would silently give such groups a different kind of machine (infrakit-compat.md 5.4).
@@ -280,7 +280,7 @@ def _refuse_infrakits(properties: RawJson) -> None:
 def wanted(properties: RawJson, default_network: str, *, lenient: bool = False) -> Wanted:
     """Parse the properties. InvalidError lists all faults. `lenient` ignores unknown fields except `Config`."""
     if lenient:
-        _refuse_infrakits(properties)
+        _reject_config(properties)
     parsed = read(properties, _Docker, lenient=lenient)
     subnet = IPv4Network(parsed.network.subnet) if parsed.network.subnet else None
     network = WantedNetwork(parsed.network.name or default_network, subnet)

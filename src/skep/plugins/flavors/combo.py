@@ -58,7 +58,7 @@ class ComboFlavor:
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
         """Report the faults of all flavors, each with its path."""
         faults: list[Fault] = []
-        for index, part in enumerate(_wanted(properties, self._lenient).flavors):
+        for index, part in enumerate(_parse(properties, self._lenient).flavors):
             faults += prefixed(await self._faults(part, allocation), f"Flavors[{index}]")
         if faults:
             raise InvalidError(faults)
@@ -78,7 +78,12 @@ class ComboFlavor:
         """Merge Init, tags and attachments. Later tags win. Properties and logical ID do not change."""
         for flavor, own in self._parts(properties):
             made = await flavor.prepare(own, spec, allocation)
-            spec = replace(spec, init=_init(spec, made), tags={**spec.tags, **made.tags}, attachments=_kept(spec, made))
+            spec = replace(
+                spec,
+                init=_init(spec, made),
+                tags={**spec.tags, **made.tags},
+                attachments=_merge_attachments(spec, made),
+            )
         return spec
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
@@ -86,7 +91,7 @@ class ComboFlavor:
         answers = [MemberHealth(Health.HEALTHY) for _ in instances]
         for flavor, own in self._parts(properties):
             more = await flavor.healthy(own, instances)
-            answers = [_both(first, second) for first, second in zip(answers, more, strict=True)]
+            answers = [_merge_health(first, second) for first, second in zip(answers, more, strict=True)]
         return answers
 
     async def drain(
@@ -102,7 +107,7 @@ class ComboFlavor:
             except SkepError as error:
                 failures.append(error)
         if failures:
-            raise _together(failures)
+            raise _merge_errors(failures)
 
     def membership(self, properties: RawJson) -> Membership | None:
         """Return the membership of the first flavor that joins a Swarm."""
@@ -124,7 +129,7 @@ class ComboFlavor:
         return next(((flavor, own) for flavor, own in joins if flavor.membership(own) is not None), None)
 
     def _parts(self, properties: RawJson) -> list[Part]:
-        wanted = _wanted(properties, self._lenient)
+        wanted = _parse(properties, self._lenient)
         return [(self._flavor(part.plugin), _raw(part)) for part in wanted.flavors]
 
     def _flavor(self, name: str) -> FlavorPlugin:
@@ -141,7 +146,7 @@ def _raw(part: PartProperties) -> RawJson:
 
 
 @lru_cache(maxsize=1024)
-def _wanted(properties: RawJson, lenient: bool) -> ComboProperties:
+def _parse(properties: RawJson, lenient: bool) -> ComboProperties:
     if properties.startswith(b"["):
         properties = RawJson(b'{"Flavors":' + properties + b"}")
     return read(properties, ComboProperties, lenient=lenient)
@@ -153,18 +158,18 @@ def _init(before: InstanceSpec, made: InstanceSpec) -> str:
     return made.init if kept else after(before.init, made.init)
 
 
-def _kept(before: InstanceSpec, made: InstanceSpec) -> tuple[Attachment, ...]:
+def _merge_attachments(before: InstanceSpec, made: InstanceSpec) -> tuple[Attachment, ...]:
     """Merge the attachments without duplicates."""
     return tuple(dict.fromkeys((*before.attachments, *made.attachments)))
 
 
-def _both(first: MemberHealth, second: MemberHealth) -> MemberHealth:
+def _merge_health(first: MemberHealth, second: MemberHealth) -> MemberHealth:
     worse = second if first.health is Health.HEALTHY else first
     detail = "; ".join(filter(None, (first.detail, second.detail))) if worse.health is Health.HEALTHY else worse.detail
     return MemberHealth(worse.health, first.leader or second.leader, detail, first.dropped or second.dropped)
 
 
-def _together(failures: Sequence[SkepError]) -> SkepError:
+def _merge_errors(failures: Sequence[SkepError]) -> SkepError:
     """Combine errors. The result is retryable only if all of them are."""
     text = ", ".join(map(str, failures))
     if all(isinstance(error, NotReadyError) for error in failures):

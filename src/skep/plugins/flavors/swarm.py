@@ -19,7 +19,7 @@ from skep.plugins.flavors.swarm_nodes import (
     GROUP_LABEL,
     LOGICAL_ID_LABEL,
     REPORT_S,
-    Departure,
+    NodeRemoval,
     association_of,
     health_of,
     nodes_of,
@@ -27,8 +27,8 @@ from skep.plugins.flavors.swarm_nodes import (
     strays_of,
 )
 from skep.plugins.flavors.swarm_script import (
+    JoinTarget,
     SwarmProperties,
-    Way,
     check_allocation,
     check_labels,
     init_script,
@@ -39,13 +39,13 @@ from skep.plugins.registry import GROUP_TAG
 from skep.plugins.templates import after, check_template, sample_spec, sample_values, script_of, template_values
 from skep.ports import Advance, Clock, Clusters, DrainRequest, Engines, Fetch
 
-PATIENCE_S = 2.0
+LIST_TIMEOUT_S = 2.0
 """Initial timeout for listing nodes. A leaderless Swarm blocks for up to 20 s, which must not delay restarts."""
 
-HURRY = 0.25
+STOPPED_TIMEOUT_FACTOR = 0.25
 """Scales the timeout while a stopped machine waits for its restart."""
 
-PATIENCE_MAX_S = 30.0
+LIST_TIMEOUT_MAX_S = 30.0
 """The timeout doubles after each expiry, up to this limit, because a busy host may be slow."""
 
 
@@ -75,7 +75,7 @@ class SwarmFlavor:
         self._fetch = fetch
         self._lenient = lenient
         self._hosted: dict[str, HostCluster] = {}
-        self._patience_s: dict[str, float] = {}
+        self._timeouts_s: dict[str, float] = {}
         self._silent: dict[str, dict[str, float]] = {}
         """For each cluster, when each node that has not reported was first seen."""
         self._engines = engines
@@ -120,7 +120,7 @@ class SwarmFlavor:
         )
 
     async def _joining(self, wanted: SwarmProperties, spec: InstanceSpec) -> "_Joining":
-        clusters = self._ways(wanted)
+        clusters = self._clusters_for(wanted)
         name = self._name(wanted, spec.tags)
         if not isinstance(clusters, HostCluster):
             return await _joining(clusters, await clusters.state(name), wanted.role, spec.logical_id)
@@ -160,15 +160,15 @@ class SwarmFlavor:
         self, wanted: SwarmProperties, tags: Mapping[str, str], instances: Sequence[InstanceDescription] = ()
     ) -> Sequence[Node]:
         """Raise NotReadyError if the cluster was never initialised, or UnavailableError if it is unreachable."""
-        clusters, name = self._ways(wanted), self._name(wanted, tags)
-        patience_s = self._patience_s.pop(name, PATIENCE_S)
-        limit_s = patience_s * (HURRY if any(one.life is Life.STOPPED for one in instances) else 1.0)
+        clusters, name = self._clusters_for(wanted), self._name(wanted, tags)
+        timeout_s = self._timeouts_s.pop(name, LIST_TIMEOUT_S)
+        limit_s = timeout_s * (STOPPED_TIMEOUT_FACTOR if any(one.life is Life.STOPPED for one in instances) else 1.0)
         try:
             # HostCluster tries hosts in turn, and each dead host takes its own timeout.
             async with asyncio.timeout(None if isinstance(clusters, HostCluster) else limit_s):
                 return await (await clusters.manager(name)).nodes()
         except TimeoutError as error:
-            self._patience_s[name] = min(2 * patience_s, PATIENCE_MAX_S)
+            self._timeouts_s[name] = min(2 * timeout_s, LIST_TIMEOUT_MAX_S)
             raise UnavailableError(
                 f"the managers of {name or 'the Swarm'} did not answer within {limit_s:g} s"
             ) from error
@@ -182,7 +182,7 @@ class SwarmFlavor:
     ) -> Sequence[InstanceDescription]:
         wanted = read_swarm(properties, self._lenient)
         nodes = await self._nodes(wanted, {GROUP_TAG: group}, instances)
-        founder = wanted.role is Role.MANAGER and not isinstance(self._ways(wanted), HostCluster)
+        founder = wanted.role is Role.MANAGER and not isinstance(self._clusters_for(wanted), HostCluster)
         name, now_s = self._name(wanted, {GROUP_TAG: group}), self._clock.monotonic_s()
         silent = self._silent[name] = silent_since(nodes, self._silent.get(name, {}), now_s)
         stillborn = {node for node, since_s in silent.items() if now_s - since_s >= REPORT_S}
@@ -194,16 +194,16 @@ class SwarmFlavor:
         if request.cluster_ends:
             return
         wanted = read_swarm(properties, self._lenient)
-        clusters, name = self._ways(wanted), self._name(wanted, instance.tags)
+        clusters, name = self._clusters_for(wanted), self._name(wanted, instance.tags)
         if isinstance(clusters, HostCluster) and not wanted.host and await clusters.ends_with(instance):
             clusters.forget()
             return
         if instance.life is Life.GONE:
-            await self._await_silence(wanted, instance)
-        departure = Departure(clusters, name, self._clock, self._random, advance)
-        await departure.leave(instance, request)
+            await self._check_unreachable(wanted, instance)
+        removal = NodeRemoval(clusters, name, self._clock, self._random, advance)
+        await removal.leave(instance, request)
 
-    async def _await_silence(self, wanted: SwarmProperties, instance: InstanceDescription) -> None:
+    async def _check_unreachable(self, wanted: SwarmProperties, instance: InstanceDescription) -> None:
         """Raise NotReadyError while a manager without a machine is reachable.
 
         The machine list may be stale, or the manager may run outside skep. A dead manager becomes unreachable within a
@@ -216,11 +216,11 @@ class SwarmFlavor:
             name = alive[0].hostname or alive[0].id
             raise NotReadyError(f"manager {name} has no machine in this group, but is still reachable in its Swarm")
 
-    def _ways(self, wanted: SwarmProperties) -> Clusters:
+    def _clusters_for(self, wanted: SwarmProperties) -> Clusters:
         if wanted.host:
             return self._hosted.setdefault(wanted.host, HostCluster(self._engines, [wanted.host], self._clock))
         if isinstance(self._clusters, HostCluster) and wanted.role is Role.MANAGER and wanted.swarm_join_ip:
-            return self._clusters.founded_by(wanted.swarm_join_ip)
+            return self._clusters.with_bootstrap(wanted.swarm_join_ip)
         return self._clusters
 
     def _name(self, wanted: SwarmProperties, tags: Mapping[str, str]) -> str:
@@ -246,14 +246,14 @@ class _Joining:
     """The data that a machine needs to enter the Swarm. `tokens` are empty for the first manager."""
 
     state: ClusterState
-    way: Way
+    way: JoinTarget
     tokens: JoinTokens = field(default=JoinTokens("", ""), repr=False)
 
 
 async def _joining(clusters: Clusters, state: ClusterState, role: Role, logical_id: str | None) -> _Joining:
     """Initialise the Swarm if none exists and this member was chosen for it. Otherwise join (semantics.md N9)."""
     if role is Role.MANAGER and not state.id and state.bootstrap == logical_id:
-        return _Joining(state, Way(logical_id))
+        return _Joining(state, JoinTarget(logical_id))
     engine = await clusters.manager(state.name)
     nodes = [node for node in await engine.nodes() if node.manager_addr and node.reachability == "reachable"]
     # On a retry, the first manager may be the only one. Its script detects that it has already joined.
@@ -264,7 +264,7 @@ async def _joining(clusters: Clusters, state: ClusterState, role: Role, logical_
     tokens = await engine.join_tokens()
     leader_first = sorted(others, key=lambda node: (not node.leader, node.manager_addr))
     token = tokens.manager if role is Role.MANAGER else tokens.worker
-    return _Joining(state, Way(logical_id, tuple(node.manager_addr for node in leader_first), token), tokens)
+    return _Joining(state, JoinTarget(logical_id, tuple(node.manager_addr for node in leader_first), token), tokens)
 
 
 def _swarm_values(joining: _Joining, labels: Mapping[str, str], script: str) -> dict[str, object]:
@@ -283,10 +283,10 @@ def _samples(wanted: SwarmProperties, properties: RawJson, allocation: Allocatio
     """Return sample variables for joining a Swarm and, for managers, for initialising one."""
     spec = sample_spec(allocation)
     labels = _engine_labels(wanted, spec, "0123456789abcdef")
-    joins = Way(spec.logical_id, ("192.0.2.1:2377",), "TOKEN")
+    joins = JoinTarget(spec.logical_id, ("192.0.2.1:2377",), "TOKEN")
     joinings = [_Joining(ClusterState("", id="sample"), joins, JoinTokens("TOKEN", "TOKEN"))]
     if wanted.role is Role.MANAGER:
-        joinings.append(_Joining(ClusterState(""), Way(spec.logical_id)))
+        joinings.append(_Joining(ClusterState(""), JoinTarget(spec.logical_id)))
     values = sample_values(properties, allocation)
     return [
         values | _swarm_values(one, labels, init_script(labels, ASSOCIATION, wanted.docker_restart_command, one.way))

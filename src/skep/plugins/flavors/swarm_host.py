@@ -19,7 +19,7 @@ LEARN_S = 30.0
 """Refresh interval of the manager list, which provides fallbacks for the configured host."""
 
 
-class SeenSwarm(Protocol):
+class SwarmIdStore(Protocol):
     """Remembers the Swarm's ID, so that the Swarm is initialised only once (semantics.md N9)."""
 
     def read(self) -> str:
@@ -29,7 +29,7 @@ class SeenSwarm(Protocol):
         """Store the ID. Empty means that the Swarm was deleted and a new one may be initialised."""
 
 
-class ForgetfulSeenSwarm:
+class NullSwarmIdStore:
     """Stores nothing. For callers that never initialise a Swarm."""
 
     def read(self) -> str:
@@ -94,16 +94,16 @@ class HostCluster:
         hosts: Sequence[str] | Hosts,
         clock: Clock,
         bootstrap: str = "",
-        seen: SeenSwarm | None = None,
+        seen: SwarmIdStore | None = None,
     ) -> None:
         """`bootstrap` is the logical ID, if any, that may initialise the Swarm."""
         self._engines = engines
         self._hosts = hosts if isinstance(hosts, Hosts) else Hosts(tuple(hosts))
         self._clock = clock
         self._bootstrap = bootstrap
-        self._seen = seen or ForgetfulSeenSwarm()
+        self._seen = seen or NullSwarmIdStore()
 
-    def founded_by(self, logical_id: str) -> "HostCluster":
+    def with_bootstrap(self, logical_id: str) -> "HostCluster":
         """Return the same cluster, with this member allowed to initialise it."""
         return HostCluster(self._engines, self._hosts, self._clock, logical_id, self._seen)
 
@@ -137,7 +137,7 @@ class HostCluster:
                 info = await engine.info()
                 if info.control:
                     self._hosts.last = engine.endpoint
-                    await self._learn_at_times(engine)
+                    await self._learn_if_due(engine)
                     return engine
                 found.append(f"{engine.endpoint}: {info.error or f'its Swarm is {info.swarm_state}'}")
         if not found:
@@ -159,16 +159,16 @@ class HostCluster:
         own = {node.id for node in nodes_of(instance, nodes)}
         managers = {node.id for node in nodes if node.role == "manager"}
         if managers and managers <= own:
-            _spare_the_others([node for node in nodes if node.id not in own])
+            _refuse_if_any_ready([node for node in nodes if node.id not in own])
             return True
-        if managers & own and not await self._other_way(own):
+        if managers & own and not await self._has_other_manager(own):
             raise NotReadyError(
                 f"cannot remove the only manager that is reachable through {self._named()}: "
                 "name another manager's engine in --host or Host"
             )
         return False
 
-    async def _other_way(self, leaving: set[str]) -> bool:
+    async def _has_other_manager(self, leaving: set[str]) -> bool:
         for engine in self._all():
             with suppress(UnavailableError):
                 info = await engine.info()
@@ -200,7 +200,7 @@ class HostCluster:
             raise silence[0]
         return answers[0]
 
-    async def _learn_at_times(self, engine: Engine) -> None:
+    async def _learn_if_due(self, engine: Engine) -> None:
         if self._clock.monotonic_s() >= self._hosts.learned_at_s + LEARN_S:
             self._learn(engine, await engine.nodes({"role": ["manager"]}))
 
@@ -214,7 +214,7 @@ class HostCluster:
         return " and ".join(self._hosts.given)
 
 
-def _spare_the_others(others: Sequence[Node]) -> None:
+def _refuse_if_any_ready(others: Sequence[Node]) -> None:
     ready = [node.hostname for node in others if node.state == "ready"]
     if ready:
         raise RejectedError(

@@ -37,10 +37,10 @@ UNPLACED_S = 15.0
 The wait is limited, because the replica may need this machine's replacement.
 """
 
-ARRIVAL_S = 30.0
+STARTING_S = 30.0
 """How long to wait for starting replicas. A replica in a crash loop is always starting."""
 
-_ARRIVING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"})
+_STARTING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"})
 
 _UPDATING = frozenset({"updating", "rollback_started"})
 
@@ -65,26 +65,28 @@ def _was_stopped(task: Task) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Owed:
+class PendingReplicas:
     """Replicas that do not run elsewhere yet. `placeable` excludes replicas without a suitable node."""
 
     all: tuple[Slot, ...]
     placeable: tuple[Slot, ...]
 
-    def is_paid(self, waited_s: float) -> bool:
+    def is_done(self, waited_s: float) -> bool:
         return not (self.all if waited_s < UNPLACED_S else self.placeable)
 
 
-async def owed(manager: Engine, slots: frozenset[Slot]) -> Owed:
+async def pending_replicas(manager: Engine, slots: frozenset[Slot]) -> PendingReplicas:
     """Find the replicas that do not run yet. Skip any that were scaled down, removed or given up."""
     if not slots:
-        return Owed((), ())
+        return PendingReplicas((), ())
     live: dict[Slot, list[Task]] = {}
     for task in await manager.tasks({"service": sorted({slot.service for slot in slots})}):
         if task.desired_state in LIVE and _slot(task) in slots:
             live.setdefault(_slot(task), []).append(task)
     missing = {slot: tasks for slot, tasks in live.items() if not any(t.runs for t in tasks)}
-    return Owed(tuple(sorted(missing)), tuple(sorted(s for s, tasks in missing.items() if not _is_unplaceable(tasks))))
+    return PendingReplicas(
+        tuple(sorted(missing)), tuple(sorted(s for s, tasks in missing.items() if not _is_unplaceable(tasks)))
+    )
 
 
 def _is_unplaceable(tasks: Iterable[Task]) -> bool:
@@ -104,21 +106,21 @@ class Moves:
 
     async def may_begin(self, node: Node) -> bool:
         """False during a service update, which a move would interrupt, and briefly while replicas are starting."""
-        if any(s.update_state in _UPDATING for s in await self._here(node)):
+        if any(s.update_state in _UPDATING for s in await self._movable_services(node)):
             return False
-        return self._clock.monotonic_s() - self._began_s >= ARRIVAL_S or not await self._arrive(node)
+        return self._clock.monotonic_s() - self._began_s >= STARTING_S or not await self._has_starting_replicas(node)
 
-    async def _arrive(self, node: Node) -> bool:
+    async def _has_starting_replicas(self, node: Node) -> bool:
         manager = await self._manager()
         services = {t.service_id for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot}
         tasks = await manager.tasks({"service": sorted(services)}) if services else []
-        return any(t.desired_state == "running" and t.state in _ARRIVING for t in tasks)
+        return any(t.desired_state == "running" and t.state in _STARTING for t in tasks)
 
     async def candidates(self, node: Node) -> Sequence[Service]:
         """Return settled or already moving services. Updating any other would resume a stopped rollout."""
-        return [s for s in await self._here(node) if is_settled(s) or node.id in nodes_left(s.spec)]
+        return [s for s in await self._movable_services(node) if is_settled(s) or node.id in nodes_left(s.spec)]
 
-    async def _here(self, node: Node) -> Sequence[Service]:
+    async def _movable_services(self, node: Node) -> Sequence[Service]:
         """Return the movable services whose replicas on the node all use the current template."""
         manager = await self._manager()
         tasks = [t for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot]
@@ -307,10 +309,10 @@ MOVES_SHARE = 0.5
 """Share of the drain timeout for moving services before the drain."""
 
 # States of a task in which it has, or may still get, a process on its node.
-_LIVE = _ARRIVING | {"running"}
+_LIVE = _STARTING | {"running"}
 
 
-class Departure:
+class NodeRemoval:
     """Takes a machine out of its Swarm: drain, wait, demote, remove. Every step is idempotent (semantics.md N5).
 
     The manager is looked up for each call, because the previous one may be the node that leaves.
@@ -339,7 +341,7 @@ class Departure:
         try:
             manager = await self._manager()
         except NotReadyError:
-            if await self._may_be_in_it(instance):
+            if await self._may_have_joined(instance):
                 raise
             return []
         nodes = nodes_of(instance, await manager.nodes())
@@ -351,7 +353,7 @@ class Departure:
             )
         return nodes
 
-    async def _may_be_in_it(self, instance: InstanceDescription) -> bool:
+    async def _may_have_joined(self, instance: InstanceDescription) -> bool:
         """If the Swarm's state is unknown, only a machine that was never prepared to join is surely outside it."""
         try:
             return bool((await self._clusters.state(self._cluster)).id)
@@ -367,12 +369,17 @@ class Departure:
         return found[0] if found else None
 
     async def _update(
-        self, node: Node, is_so: Callable[[Node], bool], *, availability: str | None = None, role: str | None = None
+        self,
+        node: Node,
+        is_current: Callable[[Node], bool],
+        *,
+        availability: str | None = None,
+        role: str | None = None,
     ) -> None:
-        """Update the node, unless it already satisfies `is_so`."""
+        """Update the node, unless it already satisfies `is_current`."""
         for _ in range(UPDATE_ATTEMPTS):
             now = await self._read(node)
-            if now is None or is_so(now):
+            if now is None or is_current(now):
                 return
             try:
                 await (await self._manager()).update_node(now.id, now.version, availability=availability, role=role)
@@ -393,7 +400,7 @@ class Departure:
             await self._move_first(node, wait_s * MOVES_SHARE)
         await self._update(node, lambda now: now.availability == "drain", availability="drain")
         await self._advance(Phase.WAIT)
-        if not await self._comes_true(lambda: self._is_empty(node), deadline_s - self._clock.monotonic_s()):
+        if not await self._wait_until(lambda: self._is_empty(node), deadline_s - self._clock.monotonic_s()):
             await self._advance(Phase.WAIT)  # after the long wait, another controller may have taken over
             await self._update(node, lambda now: now.availability == "active", availability="active")
             await self._moves.end(node)
@@ -406,13 +413,13 @@ class Departure:
     async def _move_first(self, node: Node, wait_s: float) -> None:
         """Start replicas elsewhere before stopping them here. The drain moves the rest (semantics.md N14)."""
         end_s = self._clock.monotonic_s() + wait_s
-        if not await self._comes_true(lambda: self._moves.may_begin(node), wait_s):
+        if not await self._wait_until(lambda: self._moves.may_begin(node), wait_s):
             return
         if not await self._moves.candidates(node):
             return
         await self._update(node, lambda now: now.availability != "active", availability="pause")
         await self._moves.begin(node)
-        if not await self._comes_true(lambda: self._moves.is_over(node), end_s - self._clock.monotonic_s()):
+        if not await self._wait_until(lambda: self._moves.is_over(node), end_s - self._clock.monotonic_s()):
             log.warning("some replicas did not move in time; draining the node anyway", node=node.hostname)
 
     async def _moving(self, node: Node) -> frozenset[Slot]:
@@ -427,9 +434,9 @@ class Departure:
         began_s = self._clock.monotonic_s()
 
         async def are_there() -> bool:
-            return (await owed(await self._manager(), slots)).is_paid(self._clock.monotonic_s() - began_s)
+            return (await pending_replicas(await self._manager(), slots)).is_done(self._clock.monotonic_s() - began_s)
 
-        if not await self._comes_true(are_there, deadline_s - began_s):
+        if not await self._wait_until(are_there, deadline_s - began_s):
             log.warning("some replicas of a drained node are not running elsewhere yet", node=node.hostname)
 
     async def _is_empty(self, node: Node) -> bool:
@@ -447,12 +454,12 @@ class Departure:
             return
         await self._advance(Phase.DEMOTE)
         if now.role == "manager":
-            await self._spare_the_last(now)
+            await self._refuse_last_manager(now)
             await self._update(now, lambda again: again.role == "worker", role="worker")
-        if not await self._comes_true(lambda: self._has_left_raft(node), DEMOTE_S):
+        if not await self._wait_until(lambda: self._has_left_raft(node), DEMOTE_S):
             raise UnavailableError(f"node {node.hostname} is still a Raft member {DEMOTE_S:.0f} s after its demotion")
 
-    async def _spare_the_last(self, node: Node) -> None:
+    async def _refuse_last_manager(self, node: Node) -> None:
         managers = await (await self._manager()).nodes({"role": ["manager"]})
         if len(managers) == 1:
             raise RejectedError(
@@ -464,7 +471,7 @@ class Departure:
         now = await self._read(node)
         return now is None or not now.reachability
 
-    async def _comes_true(self, condition: Callable[[], Awaitable[bool]], within_s: float) -> bool:
+    async def _wait_until(self, condition: Callable[[], Awaitable[bool]], within_s: float) -> bool:
         """Poll until the condition holds, or return False on timeout. Retry during leader elections."""
         deadline_s = self._clock.monotonic_s() + within_s
         while True:

@@ -157,7 +157,7 @@ kill -HUP "$(cat /var/run/docker.pid)\""""
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class JoinTarget:
     """The `managers` (address:port) to join through. Without any, the engine initialises the Swarm.
 
     `logical_id` is advertised if it is an IP address. Otherwise the engine chooses an address.
@@ -168,15 +168,15 @@ class Way:
     token: str = field(default="", repr=False)
 
 
-def init_script(labels: Mapping[str, str], proof: str, restart: str, way: Way, prefix: str = "") -> str:
+def init_script(labels: Mapping[str, str], proof: str, restart: str, way: JoinTarget, prefix: str = "") -> str:
     """Return the Init script. It waits for the label `proof` to confirm that the engine has loaded all labels."""
     parts = [
         _head(prefix),
         _FUNCTIONS.replace("PROOF", shlex.quote(f'"{proof}={labels[proof]}"')),
         _labels(labels),
         f"reload() {{\n{_indented(restart or RELOAD_ENGINE)}\n}}\n",
-        _TAKE_UP,
-        _enter(way),
+        _APPLY_LABELS,
+        _init_or_join(way),
     ]
     return "\n".join(parts)
 
@@ -229,7 +229,7 @@ def _labels(labels: Mapping[str, str]) -> str:
 
 
 # JSON strings contain no raw line breaks, so the file can be joined into one line for sed.
-_TAKE_UP = r"""# Other settings and labels of the file stay; labels of the same name are replaced.
+_APPLY_LABELS = r"""# Other settings and labels of the file stay; labels of the same name are replaced.
 write_labels() {
     mkdir -p /etc/docker
     [ -s /etc/docker/daemon.json ] || echo '{}' > /etc/docker/daemon.json
@@ -273,7 +273,7 @@ join() {
 """.lstrip()
 
 
-def _enter(way: Way) -> str:
+def _init_or_join(way: JoinTarget) -> str:
     address = way.logical_id if way.logical_id and _is_address(way.logical_id) else ""
     if not way.managers:
         # Discard the output, which contains a join token.

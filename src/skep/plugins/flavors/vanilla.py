@@ -90,7 +90,7 @@ class VanillaFlavor:
         self._lenient = lenient
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
-        wanted = _wanted(properties, self._lenient)
+        wanted = _parse(properties, self._lenient)
         faults = list(attachment_faults(wanted.attachments, allocation.logical_ids, self._lenient))
         if faults:
             raise InvalidError(faults)
@@ -100,7 +100,7 @@ class VanillaFlavor:
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
         """Lines are joined without a shebang and without a last line break; the flavor's tags win."""
-        wanted = _wanted(properties, self._lenient)
+        wanted = _parse(properties, self._lenient)
         init = "\n".join([*([spec.init] if spec.init else []), *wanted.init])
         if wanted.init_script_template_url:
             values = template_values(properties, spec, allocation)
@@ -122,7 +122,7 @@ class VanillaFlavor:
 
 
 @lru_cache(maxsize=1024)
-def _wanted(properties: RawJson, lenient: bool) -> VanillaProperties:
+def _parse(properties: RawJson, lenient: bool) -> VanillaProperties:
     """Parse once for all machines of a group."""
     if lenient:
         check_types(properties, "Spec", _TYPES)

@@ -38,14 +38,14 @@ class ZookeeperFlavor:
         self._lenient = lenient
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
-        _wanted(properties, self._lenient)
+        _parse(properties, self._lenient)
         faults = list(_faults(allocation))
         if faults:
             raise InvalidError(faults)
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
         """Members are numbered from 1 in the order of the logical IDs. An existing Init runs first."""
-        wanted = _wanted(properties, self._lenient)
+        wanted = _parse(properties, self._lenient)
         if not spec.logical_id:
             raise RejectedError("Manager nodes require an assigned logical ID")
         members = list(allocation.logical_ids)
@@ -64,7 +64,7 @@ class ZookeeperFlavor:
 
 
 @lru_cache(maxsize=1024)
-def _wanted(properties: RawJson, lenient: bool) -> ZookeeperProperties:
+def _parse(properties: RawJson, lenient: bool) -> ZookeeperProperties:
     try:
         return read(properties, ZookeeperProperties, lenient=lenient)
     except InvalidError as error:

@@ -37,7 +37,7 @@ LOCK_POLL_S = 0.2
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class MachineFile:
     """A machine's file. `going` means that the machine is being destroyed and the file is hidden from Terraform."""
 
     machine: Machine
@@ -46,9 +46,9 @@ class Kept:
 
 
 @dataclass(frozen=True, slots=True)
-class _Known:
+class _Cached:
     mark: tuple[int, int, int]
-    kept: Kept | None
+    kept: MachineFile | None
 
 
 class TerraformFolder:
@@ -58,9 +58,9 @@ class TerraformFolder:
         self.path = path
         self._clock = clock
         self._own = path / ".skep-terraform"
-        self._known: dict[str, _Known] = {}
+        self._known: dict[str, _Cached] = {}
 
-    def machines(self) -> dict[str, Kept]:
+    def machines(self) -> dict[str, MachineFile]:
         """Return machines by name, or raise UnavailableError. Invalid files are skipped and logged once per change."""
         try:
             entries = sorted(os.scandir(self.path), key=lambda entry: entry.name)
@@ -77,7 +77,7 @@ class TerraformFolder:
         found = [known.kept for known in self._known.values() if known.kept is not None]
         return {kept.machine.name: kept for kept in sorted(found, key=lambda kept: not kept.going)}
 
-    def find(self, name: str) -> Kept | None:
+    def find(self, name: str) -> MachineFile | None:
         """Read one machine from its file."""
         for suffix in (_SUFFIX, _GOING):
             file = f"{name}{suffix}"
@@ -87,7 +87,7 @@ class TerraformFolder:
                     return known.kept
         return None
 
-    def _current(self, name: str, file: Path, known: _Known | None) -> _Known:
+    def _current(self, name: str, file: Path, known: _Cached | None) -> _Cached:
         status = file.lstat()
         mark = status.st_ino, status.st_size, status.st_mtime_ns
         if known is not None and known.mark == mark:
@@ -98,8 +98,8 @@ class TerraformFolder:
             machine = decoded(name, file.read_bytes())
         except (ValueError, PermissionError) as error:
             log.warning("ignoring an invalid machine file", file=str(file), error=str(error))
-            return _Known(mark, None)
-        return _Known(mark, Kept(machine, status.st_mtime, file.name.endswith(_GOING)))
+            return _Cached(mark, None)
+        return _Cached(mark, MachineFile(machine, status.st_mtime, file.name.endswith(_GOING)))
 
     def init_of(self, name: str) -> str:
         """Return the machine's Init, or "" if it is unknown."""
@@ -116,7 +116,7 @@ class TerraformFolder:
         (self.path / f"{name}{_GOING}").unlink(missing_ok=True)
 
     def _write(self, name: str, text: bytes) -> None:
-        self._made(self.path)
+        self._mkdir(self.path)
         fresh = self.path / f".{name}.new"
         fresh.unlink(missing_ok=True)
         try:
@@ -167,15 +167,15 @@ class TerraformFolder:
 
         Plans left by killed processes are removed, which is safe under the lock.
         """
-        self._made(self.path)
+        self._mkdir(self.path)
         self.check_owners()
-        async with self._alone() as descriptor:
+        async with self._exclusive() as descriptor:
             self._clear()
             yield descriptor
 
     @asynccontextmanager
-    async def _alone(self) -> AsyncIterator[int]:
-        self._made(self._own)
+    async def _exclusive(self) -> AsyncIterator[int]:
+        self._mkdir(self._own)
         descriptor = os.open(self._own / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             await self._wait_for(descriptor)
@@ -185,7 +185,7 @@ class TerraformFolder:
 
     async def _wait_for(self, descriptor: int) -> None:
         end_s = self._clock.monotonic_s() + LOCK_WAIT_S
-        while not _taken(descriptor):
+        while not _try_lock(descriptor):
             if self._clock.monotonic_s() >= end_s:
                 raise UnavailableError(
                     f"{self.path} has been locked for {LOCK_WAIT_S:g} s; check which process has "
@@ -208,11 +208,11 @@ class TerraformFolder:
                 f"start, or leave the machines behind with --dir {self.path}"
             )
         fresh = self.path.with_name(f".{self.path.name}.new")
-        async with TerraformFolder(before, self._clock)._alone():
+        async with TerraformFolder(before, self._clock)._exclusive():
             entries = [entry for entry in os.scandir(before) if _is_ours(entry) and entry.name != self._own.name]
             try:
                 shutil.rmtree(fresh, ignore_errors=True)
-                self._made(fresh)
+                self._mkdir(fresh)
                 for entry in entries:
                     _copy(Path(entry.path), fresh / entry.name)
                 fresh.rename(self.path)
@@ -232,14 +232,14 @@ class TerraformFolder:
     @contextmanager
     def plan_file(self) -> Iterator[Path]:
         """Yield a temporary path for a plan. It is removed afterwards, because plans contain Init scripts."""
-        self._made(self._own)
+        self._mkdir(self._own)
         folder = tempfile.mkdtemp(prefix=_PLAN, dir=self._own)
         try:
             yield Path(folder) / "plan"
         finally:
             shutil.rmtree(folder, ignore_errors=True)
 
-    def _made(self, folder: Path) -> None:
+    def _mkdir(self, folder: Path) -> None:
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
@@ -321,7 +321,7 @@ def _remove(path: Path) -> None:
         path.unlink(missing_ok=True)
 
 
-def _taken(descriptor: int) -> bool:
+def _try_lock(descriptor: int) -> bool:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -19,7 +19,7 @@ from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
 from skep.plugins.registry import REQUEST_TAG, numbered_name
-from skep.plugins.terraform.folder import NAME, Kept, TerraformFolder
+from skep.plugins.terraform.folder import NAME, MachineFile, TerraformFolder
 from skep.plugins.terraform.program import (
     DEFAULT_TIMEOUTS,
     Diagnostic,
@@ -135,10 +135,10 @@ class _Round:
         with self.folder.plan_file() as file:
             plan = await self._planned(list(work), file)
             if not plan.ok:
-                return await self._without_the_blamed(work, plan)
-            strangers = {a: c for a, c in plan.changes.items() if a not in work and c not in _HARMLESS}
-            if strangers:
-                return await self._without_strangers(work, strangers)
+                return await self._retry_without_failed(work, plan)
+            unrelated = {a: c for a, c in plan.changes.items() if a not in work and c not in _HARMLESS}
+            if unrelated:
+                return await self._bisect(work, unrelated)
             applied = await self._applied(file, plan)
         return await self._settled(work, applied)
 
@@ -150,19 +150,19 @@ class _Round:
         initialised = await self.program.init(self.lock)
         return await self.program.plan(targets, file, self.lock) if initialised.ok else initialised
 
-    async def _without_the_blamed(self, work: Work, plan: Outcome) -> Answers:
+    async def _retry_without_failed(self, work: Work, plan: Outcome) -> Answers:
         blamed = {address: job for address, job in work.items() if _errors_of(plan, address, job.name)}
-        answers = self._withdrawn(blamed or work, plan, self._inits(work), self.before)
+        answers = self._fail_jobs(blamed or work, plan, self._inits(work), self.before)
         rest = {address: job for address, job in work.items() if blamed and address not in blamed}
         return answers | (await self.run(rest) if rest else {})
 
-    async def _without_strangers(self, work: Work, strangers: Mapping[str, str]) -> Answers:
+    async def _bisect(self, work: Work, unrelated: Mapping[str, str]) -> Answers:
         """Bisect the batch to find the machines that would change unrelated resources."""
         if len(work) > 1:
             items = list(work.items())
             half = len(items) // 2
             return await self.run(dict(items[:half])) | await self.run(dict(items[half:]))
-        told = ", ".join(f"{change} {address}" for address, change in sorted(strangers.items()))
+        told = ", ".join(f"{change} {address}" for address, change in sorted(unrelated.items()))
         [(address, job)] = work.items()
         self._withdraw(job, is_there=address in self.before)
         return {
@@ -193,7 +193,7 @@ class _Round:
             if not is_wanted and address not in after:
                 self.folder.forget(job.name)
             elif is_wanted != (address in there):
-                answers |= self._withdrawn({address: job}, applied, self._inits(work), after)
+                answers |= self._fail_jobs({address: job}, applied, self._inits(work), after)
                 halfway |= {address: Job(Act.REMOVE, job.name)} if is_wanted and address in after else {}
         if halfway:
             await self.run(halfway)
@@ -204,7 +204,7 @@ class _Round:
         kept = self.folder.find(job.name)
         return job.act is not Act.REMOVE and kept is not None and not kept.going
 
-    def _withdrawn(self, work: Work, outcome: Outcome, inits: Sequence[str], there: Collection[str]) -> Answers:
+    def _fail_jobs(self, work: Work, outcome: Outcome, inits: Sequence[str], there: Collection[str]) -> Answers:
         answers: Answers = {}
         for address, job in work.items():
             errors = _errors_of(outcome, address, job.name) or outcome.errors
@@ -261,7 +261,7 @@ class _Terraform(Properties):
 
 
 @dataclass(frozen=True, slots=True)
-class _Asked:
+class _QueuedJob:
     job: Job
     done: "asyncio.Future[None]"
 
@@ -288,8 +288,8 @@ class TerraformInstances:
         commands = TerraformProgram(program, folder, environ, timeouts)
         self._state = TerraformState(commands, self._folder, clock)
         self._batches = Batches(self._folder, commands, self._state)
-        self._waiting: list[_Asked] = []
-        self._last: dict[str, _Asked] = {}
+        self._waiting: list[_QueuedJob] = []
+        self._last: dict[str, _QueuedJob] = {}
         self._worker: asyncio.Task[None] | None = None
         self._failures: dict[str, str] = {}
 
@@ -300,23 +300,25 @@ class TerraformInstances:
         """Return once the resource is in the state. RejectedError contains the end of Terraform's errors."""
         wanted = wanted_of(spec.properties, lenient=self._lenient)
         name = numbered_name("instance", spec.tags.get(REQUEST_TAG, ""))
-        await self._ask(Job(Act.MAKE, name, wanted, spec))
+        await self._submit(Job(Act.MAKE, name, wanted, spec))
         return name
 
     async def destroy(self, instance: str) -> None:
         """A machine that could not be destroyed stays listed. Invalid names are ignored."""
         if NAME.fullmatch(instance):
-            await self._ask(Job(Act.REMOVE, instance))
+            await self._submit(Job(Act.REMOVE, instance))
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """List machines from the files and the state, without waiting for a running apply."""
         kept, states = self._folder.machines(), await self._state.read()
         self._failures = {name: text for name, text in self._failures.items() if name in kept}
         found = [self._description(item, states.get(item.machine.address)) for item in kept.values()]
-        found += [_elsewhere(s) for s in states.values() if s.machine is not None and s.machine.name not in kept]
+        found += [
+            _describe_from_state(s) for s in states.values() if s.machine is not None and s.machine.name not in kept
+        ]
         return [item for item in found if item is not None and tags.items() <= item.tags.items()]
 
-    def _description(self, kept: Kept, there: InState | None) -> InstanceDescription | None:
+    def _description(self, kept: MachineFile, there: InState | None) -> InstanceDescription | None:
         if kept.going and there is None:
             return None
         machine = kept.machine
@@ -342,17 +344,19 @@ class TerraformInstances:
     async def _finished(self) -> bool:
         """Resume unfinished operations, and return whether all succeeded."""
         kept, states = self._folder.machines(), await self._state.read()
-        undone = [name for name, item in kept.items() if name not in self._last and _is_undone(item, states)]
-        answers = await asyncio.gather(*(self._ask(Job(Act.FINISH, name)) for name in undone), return_exceptions=True)
+        undone = [name for name, item in kept.items() if name not in self._last and _is_unfinished(item, states)]
+        answers = await asyncio.gather(
+            *(self._submit(Job(Act.FINISH, name)) for name in undone), return_exceptions=True
+        )
         return not any(answers)
 
     # --- Worker
 
-    async def _ask(self, job: Job) -> None:
+    async def _submit(self, job: Job) -> None:
         """Queue a job and wait for it. A repeat of the machine's latest job shares that job's result."""
         asked = self._last.get(job.name)
         if asked is None or asked.job.act is not job.act:
-            asked = self._last[job.name] = _Asked(job, asyncio.get_running_loop().create_future())
+            asked = self._last[job.name] = _QueuedJob(job, asyncio.get_running_loop().create_future())
             asked.done.add_done_callback(lambda done: done.cancelled() or done.exception())
             self._waiting.append(asked)
         if self._worker is None:
@@ -367,16 +371,16 @@ class TerraformInstances:
         finally:
             self._worker = None
 
-    def _batch(self) -> dict[str, _Asked]:
+    def _batch(self) -> dict[str, _QueuedJob]:
         """Take each machine's oldest job from the queue."""
-        batch: dict[str, _Asked] = {}
+        batch: dict[str, _QueuedJob] = {}
         for asked in self._waiting:
             batch.setdefault(asked.job.name, asked)
         taken = {id(asked) for asked in batch.values()}
         self._waiting = [asked for asked in self._waiting if id(asked) not in taken]
         return batch
 
-    async def _carry_out(self, batch: Mapping[str, _Asked]) -> None:
+    async def _carry_out(self, batch: Mapping[str, _QueuedJob]) -> None:
         failure: SkepError | None = None
         answers: Mapping[str, SkepError | None] = {}
         try:
@@ -389,7 +393,7 @@ class TerraformInstances:
         for name, asked in batch.items():
             self._answer(name, asked, failure or answers.get(name))
 
-    def _answer(self, name: str, asked: _Asked, error: SkepError | None) -> None:
+    def _answer(self, name: str, asked: _QueuedJob, error: SkepError | None) -> None:
         if self._last.get(name) is asked:
             del self._last[name]
         self._failures.pop(name, None)
@@ -424,11 +428,11 @@ def _object(text: str) -> dict[str, msgspec.Raw]:
         raise InvalidError([Fault("must be an object: the arguments of the resource", "Value")]) from error
 
 
-def _is_undone(kept: Kept, states: States) -> bool:
+def _is_unfinished(kept: MachineFile, states: States) -> bool:
     return kept.going or kept.machine.address not in states
 
 
-def _elsewhere(there: InState) -> InstanceDescription | None:
+def _describe_from_state(there: InState) -> InstanceDescription | None:
     """Describe a machine from its tags in the state, when its file is on another host."""
     if there.machine is None:
         return None

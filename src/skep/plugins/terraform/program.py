@@ -99,7 +99,7 @@ class _Range(msgspec.Struct):
     filename: str = ""
 
 
-class _Told(msgspec.Struct):
+class _JsonDiagnostic(msgspec.Struct):
     severity: str = ""
     summary: str = ""
     detail: str = ""
@@ -118,7 +118,7 @@ class _Change(msgspec.Struct):
 
 class _Line(msgspec.Struct):
     type: str = ""
-    diagnostic: _Told | None = None
+    diagnostic: _JsonDiagnostic | None = None
     change: _Change | None = None
 
 
@@ -152,17 +152,19 @@ class TerraformProgram:
 
     async def init(self, lock: int) -> Outcome:
         """Fetch the providers that the files ask for, and set up the backend."""
-        return await self._told(["init", "-input=false", "-no-color"], self._timeouts.plan_s, lock)
+        return await self._run_parsed(["init", "-input=false", "-no-color"], self._timeouts.plan_s, lock)
 
     async def plan(self, targets: Sequence[str], file: Path, lock: int) -> Outcome:
         """Plan the changes to these resources, and save the plan for `apply`."""
         options = ["-input=false", "-no-color", "-json", STATE_LOCK_WAIT, f"-out={file}"]
-        return await self._told(["plan", *options, *(f"-target={t}" for t in targets)], self._timeouts.plan_s, lock)
+        return await self._run_parsed(
+            ["plan", *options, *(f"-target={t}" for t in targets)], self._timeouts.plan_s, lock
+        )
 
     async def apply(self, file: Path, lock: int) -> Outcome:
         """Apply a plan. If this process exits first, the apply continues and keeps the lock."""
         options = ["-input=false", "-no-color", "-json", STATE_LOCK_WAIT]
-        return await self._told(["apply", *options, str(file)], self._timeouts.apply_s, lock)
+        return await self._run_parsed(["apply", *options, str(file)], self._timeouts.apply_s, lock)
 
     async def state(self) -> bytes:
         """Return the state as JSON, or b"" if there is none. Takes no lock, so an apply cannot block it.
@@ -176,7 +178,7 @@ class TerraformProgram:
             raise NotInitialisedError(text) if _NEEDS_INIT.search(text) else UnavailableError(text)
         return out
 
-    async def _told(self, arguments: Sequence[str], timeout_s: float, lock: int) -> Outcome:
+    async def _run_parsed(self, arguments: Sequence[str], timeout_s: float, lock: int) -> Outcome:
         code, out, err = await self._run(arguments, timeout_s, lock)
         return outcome(code, out, err)
 
@@ -185,9 +187,9 @@ class TerraformProgram:
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
             process = self._start(arguments, out, err, lock)
             try:
-                code = await unless_idle(_ended(process), process.pid, timeout_s)
+                code = await unless_idle(_wait_for_exit(process), process.pid, timeout_s)
             except TimeoutError as error:
-                await _interrupted(process, self._timeouts.end_s)
+                await _interrupt(process, self._timeouts.end_s)
                 raise UnavailableError(
                     f"{Path(self._program).name} {arguments[0]} made no progress for {timeout_s:g} s and was stopped"
                 ) from error
@@ -244,7 +246,7 @@ def _read(file: BinaryIO) -> bytes:
     return file.read()
 
 
-async def _ended(process: "subprocess.Popen[bytes]") -> int:
+async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> int:
     """Wait for the exit without a thread. An asyncio subprocess would be killed when the loop closes."""
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
     descriptor = os.pidfd_open(process.pid)
@@ -257,20 +259,20 @@ async def _ended(process: "subprocess.Popen[bytes]") -> int:
     return process.wait()
 
 
-async def _interrupted(process: "subprocess.Popen[bytes]", timeout_s: float) -> None:
+async def _interrupt(process: "subprocess.Popen[bytes]", timeout_s: float) -> None:
     """Interrupt the process, and kill it if it does not exit in time."""
     process.send_signal(signal.SIGINT)
     try:
         async with asyncio.timeout(timeout_s):
-            await _ended(process)
+            await _wait_for_exit(process)
     except TimeoutError:
         os.killpg(process.pid, signal.SIGKILL)  # including its children
-        await _ended(process)
+        await _wait_for_exit(process)
 
 
 # --- State
 
-REMOTE_TRUST_S = 10.0
+REMOTE_CACHE_S = 10.0
 """Cache lifetime of a remote state. It can change unnoticed, so each poll of a group rereads it."""
 
 Mark = tuple[tuple[str, int, int], ...]
@@ -363,7 +365,7 @@ class TerraformState:
         if self._mark is None or self._mark != _mark(self._folder.path):
             return False
         is_remote = (self._folder.path / ".terraform" / "terraform.tfstate").exists()
-        return not is_remote or self._clock.monotonic_s() < self._seen_s + REMOTE_TRUST_S
+        return not is_remote or self._clock.monotonic_s() < self._seen_s + REMOTE_CACHE_S
 
     async def _pulled(self) -> dict[str, InState]:
         if not self._folder.path.is_dir():

@@ -59,9 +59,9 @@ class VagrantInstances:
         self._clock = clock
         self._template = template
         self._vagrant = vagrant or Vagrant()
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         """Locks by machine name, kept while held or awaited."""
-        self._rising: set[str] = set()
+        self._booting: set[str] = set()
         self._failures: dict[str, str] = {}
         """The last destroy error of each machine."""
         self._removals: dict[str, asyncio.Task[None]] = {}
@@ -74,9 +74,9 @@ class VagrantInstances:
         machine = read_machine(spec.properties)
         files = self._files(spec, machine)
         name = machine_name(spec.tags.get(REQUEST_TAG, ""))
-        async with self._turn(name):
+        async with self._locked(name):
             with self._disk(f"create machine {name}"):
-                await self._made(name, machine, files)
+                await self._create(name, machine, files)
         return name
 
     def _files(self, spec: InstanceSpec, machine: Machine) -> Mapping[str, str]:
@@ -84,25 +84,25 @@ class VagrantInstances:
         address = {IP: spec.logical_id} if spec.logical_id is not None else {}
         return {BOOT: spec.init, VAGRANTFILE: text, TAGS: encoded_tags(spec.tags)} | address
 
-    async def _made(self, name: str, machine: Machine, files: Mapping[str, str]) -> None:
+    async def _create(self, name: str, machine: Machine, files: Mapping[str, str]) -> None:
         """Create the machine unless it is complete. A half-created machine is destroyed first."""
         found = self._known(name)
         if found is not None and found.stage is Stage.DONE:
             return
         if found is not None:
-            await self._gone(name)
+            await self._destroy(name)
         self._folders.begin(name, files)
         path = self._folders.path(name)
         log.info("creating machine", machine=name, log=str(path / LOG))
         try:
             with self._folders.claimed(name):
-                self._rising.add(name)
+                self._booting.add(name)
                 await self._vagrant.up(path, machine.provider, files[BOOT])
         except SkepError as error:
-            self._tell(name, error, files[BOOT])
-            raise await self._undone(name, error) from error
+            self._log_failure(name, error, files[BOOT])
+            raise await self._clean_up(name, error) from error
         finally:
-            self._rising.discard(name)
+            self._booting.discard(name)
         self._folders.finish(name)
         log.info("machine created", machine=name)
 
@@ -115,7 +115,7 @@ class VagrantInstances:
                 f"machine {name} in {self._folders.folder} already exists, but {error}; destroy it first"
             ) from error
 
-    def _tell(self, name: str, error: SkepError, script: str) -> None:
+    def _log_failure(self, name: str, error: SkepError, script: str) -> None:
         """Log the failure, and save a redacted copy of Vagrant's log before the folder is removed."""
         first, *words = str(error).splitlines()
         try:
@@ -131,10 +131,10 @@ class VagrantInstances:
             log=kept,
         )
 
-    async def _undone(self, name: str, error: SkepError) -> SkepError:
+    async def _clean_up(self, name: str, error: SkepError) -> SkepError:
         """Destroy a half-created machine. Return `error`, extended by any failure to do so."""
         try:
-            await self._gone(name)
+            await self._destroy(name)
         except SkepError as second:
             return type(error)(f"{error}\ncould not destroy the partly created machine {name}: {second}")
         return error
@@ -143,12 +143,12 @@ class VagrantInstances:
         """Destroy a machine, even without readable tags. Invalid names are ignored, to protect other folders."""
         if not is_machine_name(instance):
             return
-        async with self._turn(instance):
+        async with self._locked(instance):
             with self._disk(f"destroy machine {instance}"):
                 if self._folders.stage(instance) is not None:
-                    await self._gone(instance)
+                    await self._destroy(instance)
 
-    async def _gone(self, name: str) -> None:
+    async def _destroy(self, name: str) -> None:
         """Destroy an existing machine. If Vagrant fails, keep the record and retry later."""
         with self._folders.claimed(name):
             self._folders.mark_leaving(name)
@@ -167,10 +167,10 @@ class VagrantInstances:
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """List machines by name. Skip invalid folders, and booting machines, which InfraKit would take as ready."""
         with self._disk("list the machines"):
-            names = [name for name in self._folders.names(self._clock.wall_s()) if name not in self._rising]
+            names = [name for name in self._folders.names(self._clock.wall_s()) if name not in self._booting]
             found = [folder for name in names if (folder := self._found(name))]
             for name in names:
-                self._remove_what_is_nobodys(name)
+                self._remove_if_abandoned(name)
         return [self._description(folder) for folder in found if tags.items() <= folder.tags.items()]
 
     def _found(self, name: str) -> Folder | None:
@@ -185,32 +185,34 @@ class VagrantInstances:
         detail = self._failures.get(folder.name, "being removed" if folder.stage is Stage.LEAVING else "")
         return InstanceDescription(folder.name, folder.logical_id, folder.tags, life, folder.created_s, detail)
 
-    def _remove_what_is_nobodys(self, name: str) -> None:
+    def _remove_if_abandoned(self, name: str) -> None:
         """Schedule the removal of a machine whose create or destroy was interrupted."""
-        if name not in self._turns and self._folders.stage(name) not in {None, Stage.DONE}:
+        if name not in self._locks and self._folders.stage(name) not in {None, Stage.DONE}:
             self._remove_later(name, (0.0, *PAUSES_S))
 
     def _remove_later(self, name: str, pauses_s: Sequence[float]) -> None:
         if name not in self._removals:
-            task = self._removals[name] = asyncio.create_task(self._removed(name, pauses_s), name=f"remove {name}")
+            task = self._removals[name] = asyncio.create_task(
+                self._retry_removal(name, pauses_s), name=f"remove {name}"
+            )
             task.add_done_callback(lambda _: self._removals.pop(name, None))
 
-    async def _removed(self, name: str, pauses_s: Sequence[float]) -> None:
+    async def _retry_removal(self, name: str, pauses_s: Sequence[float]) -> None:
         for pause_s in chain(pauses_s, repeat(pauses_s[-1])):
             await self._clock.sleep(pause_s)
-            async with self._turn(name):
+            async with self._locked(name):
                 if self._folders.stage(name) in {None, Stage.DONE}:
                     return
                 try:
                     with self._disk(f"destroy machine {name}"):
-                        await self._gone(name)
+                        await self._destroy(name)
                 except SkepError as error:
                     log.warning("could not destroy machine", machine=name, error=str(error))
 
     @asynccontextmanager
-    async def _turn(self, name: str) -> AsyncIterator[None]:
+    async def _locked(self, name: str) -> AsyncIterator[None]:
         """Serialise the operations on one machine."""
-        lock = self._turns.get(name) or self._turns.setdefault(name, asyncio.Lock())
+        lock = self._locks.get(name) or self._locks.setdefault(name, asyncio.Lock())
         async with lock:
             yield
 

@@ -192,7 +192,7 @@ _NAME = re.compile(r"infrakit-[A-Za-z0-9._-]+")
 _NO_TAGS = "it has no tags, which InfraKit writes when Vagrant is done"
 
 _LEFTOVER = re.compile(r"\.infrakit-[A-Za-z0-9._-]+\.(?:new|gone)")
-_LONELY = re.compile(rf"\.(infrakit-[A-Za-z0-9._-]+){re.escape(COPY)}")
+_COPY_NAME = re.compile(rf"\.(infrakit-[A-Za-z0-9._-]+){re.escape(COPY)}")
 LEFTOVER_S = 60.0
 """Age at which a temporary folder counts as left behind by a crashed process."""
 
@@ -277,7 +277,7 @@ class Folders:
         shutil.rmtree(notes / "plugins", ignore_errors=True)
         (notes / "plugins.json").unlink(missing_ok=True)
         copy = self._copy(name)
-        kept = _text(copy) if _is_ours(copy) and not copy.is_symlink() else None
+        kept = _text(copy) if _is_trusted(copy) and not copy.is_symlink() else None
         noted = sorted(machine.parent.parent.name for machine in notes.glob("machines/*/*/id"))
         text = removal_vagrantfile(noted) if kept is None else kept
         file = self.path(name) / VAGRANTFILE
@@ -306,7 +306,7 @@ class Folders:
     def find(self, name: str) -> Folder | None:
         """Return None unless this is a trusted machine folder. Raise ValueError if its tags are missing or corrupt."""
         path = self.path(name)
-        if not _NAME.fullmatch(name) or path.is_symlink() or not _is_ours(path):
+        if not _NAME.fullmatch(name) or path.is_symlink() or not _is_trusted(path):
             return None
         try:
             tags = _decoded((path / TAGS).read_bytes())
@@ -324,7 +324,7 @@ class Folders:
         except FileNotFoundError:
             return []
         for entry in entries:
-            copy = _LONELY.fullmatch(entry.name)
+            copy = _COPY_NAME.fullmatch(entry.name)
             if _LEFTOVER.fullmatch(entry.name) or (copy and not self.path(copy[1]).exists()):
                 _remove_old(entry, now_s - LEFTOVER_S)
         return [entry.name for entry in entries if _NAME.fullmatch(entry.name) and entry.is_dir(follow_symlinks=False)]
@@ -336,7 +336,7 @@ class Folders:
     def stage(self, name: str) -> Stage | None:
         """Return the stage, even if the tags are corrupt. Return None unless this is a trusted machine folder."""
         path = self.path(name)
-        if not is_machine_name(name) or path.is_symlink() or not _is_ours(path):
+        if not is_machine_name(name) or path.is_symlink() or not _is_trusted(path):
             return None
         if not ((path / TAGS).is_file() or _was_begun(path)):
             return None
@@ -402,7 +402,7 @@ def _remove_old(entry: os.DirEntry[str], before_s: float) -> None:
             Path(entry.path).unlink()
 
 
-def _is_ours(path: Path) -> bool:
+def _is_trusted(path: Path) -> bool:
     """Whether root, this user or the parent folder's owner owns the path. Vagrant runs the code in it."""
     try:
         return path.stat().st_uid in {0, os.geteuid(), path.parent.stat().st_uid}

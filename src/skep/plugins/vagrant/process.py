@@ -60,7 +60,7 @@ class _Process:
     start: str
 
 
-def at_work(folder: Path) -> int | None:
+def running_pid(folder: Path) -> int | None:
     """Return the PID of the folder's Vagrant if it still runs. The PID is also its process group ID."""
     noted = _parsed(_text(folder / PROCESS))
     if noted is None:
@@ -141,13 +141,13 @@ class Vagrant:
         stop_within_s: float = STOP_WITHIN_S,
     ) -> None:
         self._program, self._environ, self._stop_within_s = program, environ, stop_within_s
-        self._rising, self._falling = asyncio.Semaphore(simultaneous), asyncio.Semaphore(simultaneous)
+        self._up_slots, self._destroy_slots = asyncio.Semaphore(simultaneous), asyncio.Semaphore(simultaneous)
         self._stops: set[asyncio.Task[None]] = set()
 
     async def up(self, folder: Path, provider: str, script: str) -> None:
         """Run `vagrant up`. Raise RejectedError with the redacted end of its output, or UnavailableError on timeout."""
         arguments = ["up", *(["--provider", provider] if provider else [])]
-        async with self._rising:
+        async with self._up_slots:
             await self._run(arguments, folder, UP_IDLE_S, script)
 
     async def destroy(self, folder: Path, script: str) -> None:
@@ -155,45 +155,45 @@ class Vagrant:
 
         An orphaned Vagrant is stopped first. It holds the lock, and could create the machine after its record is gone.
         """
-        await self._end_left_over(folder)
-        async with self._falling:
+        await self._stop_orphan(folder)
+        async with self._destroy_slots:
             await self._run(["destroy", "-f"], folder, DESTROY_IDLE_S, script)
 
     def holds(self, folder: Path) -> bool:
         """Whether a machine may exist: Vagrant has stored an ID or is still running."""
-        return at_work(folder) is not None or any(self.notes(folder).glob("machines/*/*/id"))
+        return running_pid(folder) is not None or any(self.notes(folder).glob("machines/*/*/id"))
 
     def notes(self, folder: Path) -> Path:
         """Return Vagrant's data directory for this machine."""
         return notes_folder(folder, self._environ.get(NOTES, ""))
 
-    async def _end_left_over(self, folder: Path) -> None:
+    async def _stop_orphan(self, folder: Path) -> None:
         """Stop an orphaned Vagrant, or raise UnavailableError.
 
         Stops in progress are awaited first, because a second interrupt would abort Vagrant's cleanup.
         """
         await self.close()
         for number in (signal.SIGINT, signal.SIGKILL):
-            pid = at_work(folder)
+            pid = running_pid(folder)
             if pid is None:
                 return
             log.warning("stopping an orphaned vagrant process", machine=folder.name, pid=pid, signal=number.name)
             _signal(pid, number)
             with suppress(TimeoutError):
-                await self._ended(folder)
+                await self._wait_for_exit(folder)
                 _signal(pid, signal.SIGKILL)
-        if pid := at_work(folder):
+        if pid := running_pid(folder):
             raise UnavailableError(f"vagrant (process {pid}) is still running in {folder} and can't be stopped")
 
-    async def _ended(self, folder: Path) -> None:
+    async def _wait_for_exit(self, folder: Path) -> None:
         """Wait for the folder's Vagrant to exit, or raise TimeoutError."""
         async with asyncio.timeout(self._stop_within_s):
-            while at_work(folder):  # noqa: ASYNC110 - the process is not a child, so it must be polled
+            while running_pid(folder):  # noqa: ASYNC110 - the process is not a child, so it must be polled
                 await asyncio.sleep(POLL_S)
 
     async def _run(self, arguments: Sequence[str], folder: Path, idle_s: float, script: str) -> None:
         said = f"vagrant {' '.join(arguments)}"
-        process = await self._started(arguments, folder)
+        process = await self._start(arguments, folder)
         try:
             status = await unless_idle(process.wait(), process.pid, idle_s)
         except TimeoutError as error:
@@ -221,7 +221,7 @@ class Vagrant:
         """Wait until every Vagrant that is being stopped has exited."""
         await asyncio.gather(*self._stops, return_exceptions=True)
 
-    async def _started(self, arguments: Sequence[str], folder: Path) -> asyncio.subprocess.Process:
+    async def _start(self, arguments: Sequence[str], folder: Path) -> asyncio.subprocess.Process:
         """Start Vagrant in its own session, so that Ctrl-C reaches only the plugin.
 
         Output goes to a file. A pipe would never close, because hypervisors inherit it and keep running.
@@ -230,7 +230,7 @@ class Vagrant:
             program = find_vagrant(self._environ, self._program)
         except NotFoundError as error:
             raise RejectedError(str(error)) from error
-        descriptor = _log_or_nothing(folder)
+        descriptor = _open_log(folder)
         try:
             return await asyncio.create_subprocess_exec(
                 *("/bin/sh", "-c", STARTED, "sh", str(folder), program, *arguments),
@@ -255,13 +255,13 @@ def find_vagrant(environ: Mapping[str, str], program: str = "vagrant") -> str:
     raise NotFoundError(f"found no {program} on the PATH: install Vagrant where this plugin runs")
 
 
-def _log_or_nothing(folder: Path) -> int:
+def _open_log(folder: Path) -> int:
     """Open the machine's log, or /dev/null on a full disk.
 
     Vagrant exits if it cannot print, and could then not destroy the machine that fills the disk.
     """
     try:
-        return _emptied(folder / LOG)
+        return _open_truncated(folder / LOG)
     except OSError as error:
         if error.errno not in FULL:
             raise
@@ -269,7 +269,7 @@ def _log_or_nothing(folder: Path) -> int:
     return os.open(os.devnull, os.O_WRONLY | os.O_CLOEXEC)
 
 
-def _emptied(path: Path) -> int:
+def _open_truncated(path: Path) -> int:
     """Open and truncate a file. Raise OSError unless LOG_ROOM bytes fit on the disk."""
     descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600)
     try:
