@@ -1,4 +1,8 @@
-"""Http."""
+"""Minimal blocking HTTP/1.1 and JSON for the command lines.
+
+Importing `http.client` takes longer than a whole command, and importing `json` a third as long. This module uses the C
+scanner and encoder of `json` directly.
+"""
 
 from __future__ import annotations
 
@@ -12,15 +16,13 @@ if TYPE_CHECKING:
     Encode = Callable[[object, int], tuple[str, ...]]
 
 
-# --- JSON with the parts in C that `json` is made of.
-#
-# `json` itself compiles patterns for its other parts when it is loaded, which takes a third of the time of a command.
+# --- JSON
 
 CONSTANTS = {"NaN": float("nan"), "Infinity": float("inf"), "-Infinity": float("-inf")}
 
 
 class _Rules:
-    """How to read: as `json.loads` without options."""
+    """Scanner options: the defaults of `json.loads`."""
 
     strict = True
     object_hook = object_pairs_hook = None
@@ -28,7 +30,7 @@ class _Rules:
 
 
 def _scanner() -> Scan | None:
-    """None where this Python has no such thing, or it wants to be made otherwise."""
+    """None if this Python has no compatible C scanner."""
     try:
         from _json import make_scanner  # noqa: PLC0415
 
@@ -51,7 +53,7 @@ def _refuse(value: object) -> object:
 
 
 def read_json(text: bytes, scanner: Callable[[], Scan | None] = _scanner) -> Any:
-    """What json.loads gives; ValueError: it is no JSON."""
+    """Equivalent to `json.loads`. Raises ValueError for invalid JSON."""
     scan = scanner()
     if scan is None:
         from json import loads  # noqa: PLC0415
@@ -68,7 +70,7 @@ def read_json(text: bytes, scanner: Callable[[], Scan | None] = _scanner) -> Any
 
 
 def write_json(value: object, encoder: Callable[[], Encode | None] = _encoder) -> str:
-    """What json.dumps gives, in one line."""
+    """Equivalent to `json.dumps`."""
     encode = encoder()
     if encode is None:
         from json import dumps  # noqa: PLC0415
@@ -77,24 +79,24 @@ def write_json(value: object, encoder: Callable[[], Encode | None] = _encoder) -
     return "".join(encode(value, 0))
 
 
-# --- As much of HTTP/1.1 as one request to our own server needs, apart from any socket.
+# --- HTTP
 
 READ_BYTES = 1 << 16
 HEAD_BYTES_MAX = 1 << 16
-"""A head is a few hundred bytes; what sends more is not our server."""
+"""Real headers take a few hundred bytes."""
 ANSWER_BYTES_MAX = 1 << 28
-"""Ten thousand workloads with all that is told of each; what sends more may never end."""
+"""Fits the status of ten thousand workloads, and stops an endless response."""
 
 UNRESERVED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._~")
-"""What stands for itself in a URL (RFC 3986)."""
+"""Characters that need no percent-encoding (RFC 3986)."""
 
 
 class AnswerError(Exception):
-    """What came is no whole HTTP answer."""
+    """The response is not valid HTTP."""
 
 
 def quoted(text: str) -> str:
-    """It as a part of a URL, any byte of it."""
+    """Percent-encode one part of a URL."""
     raw = text.encode(errors="surrogateescape")
     return "".join(chr(one) if one in UNRESERVED else f"%{one:02X}" for one in raw)
 
@@ -119,7 +121,7 @@ def exchange(connection: socket, request: bytes) -> tuple[int, bytes]:
 
 
 def read_answer(receive: Callable[[int], bytes]) -> tuple[int, bytes]:
-    """Status and body of the answer that `receive` gives piece by piece, empty at its end. AnswerError: it is none."""
+    """Read the status and body from `receive`, which works like `socket.recv`. Raises AnswerError."""
     source = _Source(receive)
     try:
         first, *lines = source.until(b"\r\n\r\n").split(b"\r\n")
@@ -144,7 +146,7 @@ def _body(source: _Source, headers: dict[bytes, bytes]) -> bytes:
 
 
 def _chunks(source: _Source) -> bytes:
-    """Each piece behind its length in hexadecimal; the last one is empty, and trailers behind it are of no use."""
+    """Decode a chunked body. Trailers are ignored."""
     found = []
     while size := int(source.until(b"\r\n").split(b";")[0], 16):
         found.append(source.take(size))
@@ -153,7 +155,7 @@ def _chunks(source: _Source) -> bytes:
 
 
 class _Source:
-    """The bytes to come, in the portions that the reader wants."""
+    """Buffered reader with a size limit."""
 
     def __init__(self, receive: Callable[[int], bytes]) -> None:
         self._receive = receive
@@ -161,7 +163,7 @@ class _Source:
         self._received = 0
 
     def until(self, mark: bytes) -> bytes:
-        """What stands before `mark`, which is left behind."""
+        """Return the bytes before `mark`, and consume `mark`."""
         while mark not in self._held:
             if len(self._held) > HEAD_BYTES_MAX:
                 raise ValueError("the response headers are too long")

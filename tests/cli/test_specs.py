@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli.apply import typed
+from skep.cli.apply import with_option_names
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind
 from skep.model.views import ChangeView
@@ -81,7 +81,7 @@ def test_a_spec_may_come_from_standard_input(shell: Shell, command: tuple[str, .
 )
 def test_a_fault_of_what_was_typed_is_told_by_its_option(fault: str, told: str) -> None:
     before = "2 errors, nothing was changed:"
-    assert typed(f"{before}\nthe command line:1: {fault}") == f"{before}\n{told}"
+    assert with_option_names(f"{before}\nthe command line:1: {fault}") == f"{before}\n{told}"
 
 
 def test_a_condition_on_the_generation_is_sent_by_all_that_change_a_spec(

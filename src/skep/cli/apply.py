@@ -1,8 +1,8 @@
-"""Apply, plan, delete, submit."""
+"""Commands that send specs: `apply`, `plan`, `delete`, `group commit` and `workload submit`."""
 
 from __future__ import annotations
 
-# pathlib would take longer to load than all the rest.
+# pathlib is slow to import.
 # ruff: noqa: PTH110, PTH112, PTH122, PTH123
 import os
 import sys
@@ -18,26 +18,26 @@ if TYPE_CHECKING:
 
     from skep.cli.client import Client
 
-    Told = Mapping[str, Any]
+    Change = Mapping[str, Any]
 
 
-# --- What a command changes, fields and members: printed as lines before and after it, and waited for.
+# --- Reporting changes
 
 MEMBERS_MAX = 10
-"""Members that are named in one line; `-o json` has all."""
+"""Maximum number of members named in one line. `-o json` lists all."""
 
 UNLESS_FOUND = " (fewer if some still run from a lost state)"
 """Apply stores a new key without asking an engine for its members; plan does ask."""
 
 
-def reasoned(body: dict[str, Any], why: str, if_generation: int | None = None) -> dict[str, Any]:
-    """The body, with why it is sent and on which condition, where either was said."""
+def with_reason(body: dict[str, Any], why: str, if_generation: int | None = None) -> dict[str, Any]:
+    """Add `--why` and `--if-generation` to a request body, if given."""
     condition = {} if if_generation is None else {"ifGeneration": if_generation}
     return {**body, **condition, "why": why} if why else {**body, **condition}
 
 
-def asked(path: str, why: str, *others: str) -> str:
-    """The path of a request that has no body: why it is sent stands behind it, as do its `others`."""
+def with_query(path: str, why: str, *others: str) -> str:
+    """Append `others` and `--why` to the path as a query string."""
     query = "&".join(part for part in (*others, f"why={quoted(why)}" if why else "") if part)
     return f"{path}?{query}" if query else path
 
@@ -53,33 +53,30 @@ def report_changes(
     count: bool = False,
     summed: bool = False,
 ) -> None:
-    """Print what was stored at once, and below each what became other; then wait for it, if asked to: with `count` for
-    nothing but how many there are. `summed`: with the totals at the end."""
+    """Print the stored changes, then wait if requested. `count` marks a pure scaling. `summed` adds the totals."""
     emit(changes, form, lambda: _with_details(show(tables.changes(changes), nothing), changes, summed))
     if wait:
-        from skep.cli.wait import goals, wait_for  # noqa: PLC0415 - most don't wait
+        from skep.cli.wait import goals, wait_for  # noqa: PLC0415 - only --wait needs it
 
         wait_for(client, goals(changes, count), timeout_s)
 
 
 def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], summed: bool) -> list[str]:
-    """The header, then the line of each change with what became other below it: a spec that leaves out what the last
-    one said takes it back, and whoever wrote it may have meant to change one thing alone."""
+    """Insert the changed fields below each row. Users need to see when an omitted field was reset."""
     header, *told = lines
     below = [line for row, one in zip(told, changes, strict=True) for line in (row, *details(one))]
-    is_other = any(one["change"] != "unchanged" for one in changes)
+    has_changes = any(one["change"] != "unchanged" for one in changes)
     is_new = any(one["change"] == "created" and one.get("effects") for one in changes)
-    return [header, *below, *([total(changes) + UNLESS_FOUND * is_new] if summed and is_other else [])]
+    return [header, *below, *([total(changes) + UNLESS_FOUND * is_new] if summed and has_changes else [])]
 
 
-def details(one: Told) -> list[str]:
-    """Each field that becomes other, then what is created, replaced and removed for it, and what runs on. An older
-    server may not tell."""
+def details(one: Change) -> list[str]:
+    """The changed fields, then their effects on members. An older server may send neither."""
     effects = [_effect(**effect) for effect in one.get("effects", ())] if one["change"] != "unchanged" else []
     return [f"{INDENT}{plain(text)}" for text in (*one.get("changed", ()), *effects)]
 
 
-def total(found: Sequence[Told]) -> str:
+def total(found: Sequence[Change]) -> str:
     """`Total: 2 configured, 1 unchanged; 3 machines to replace, their disks will be deleted`."""
     changes: dict[str, int] = {}
     effects: dict[tuple[str, str, bool], int] = {}
@@ -112,15 +109,15 @@ def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[s
     return f"{subject} to {effect}{gone if disks else ''}" + (f": {names}" if names else "")
 
 
-# --- What people wrote, unparsed: `-f FILE`, `-f FOLDER`, `-f -`.
+# --- Reading files
 
 SUFFIXES = (".yaml", ".yml", ".json")
 STDIN = "standard input"
-"""What `-` is called where something is wrong in it."""
+"""The name of `-` in error messages."""
 
 
 def read_files(names: Sequence[str]) -> list[dict[str, str]]:
-    """Each file as the API takes it, once. A folder gives its own specs in order of their names, no others'."""
+    """Read each file once, in the API's format. Folders are read in name order, without subfolders."""
     named = list(dict.fromkeys(names))
     missing = [name for name in named if name != "-" and not os.path.exists(name)]
     if missing:
@@ -165,7 +162,7 @@ def _bytes(name: str) -> bytes:
         return file.read()
 
 
-# --- `apply`, `plan`, `delete` and `group commit`: what works on files.
+# --- Commands
 
 
 def apply(
@@ -192,7 +189,7 @@ def apply(
       skep apply -f web.yaml --if-generation 4
     """
     body = {"files": read_files(names), "adopt": adopt, "resolve": resolve}
-    changes = client.post("/v1/apply", reasoned(body, why, if_generation))
+    changes = client.post("/v1/apply", with_reason(body, why, if_generation))
     report_changes(client, changes, wait, timeout_s, form, summed=True)
 
 
@@ -234,7 +231,7 @@ def delete(
       skep delete -f web.yaml --orphan
     """
     body = {"files": read_files(names), "cascade": cascade, "orphan": orphan}
-    changes = client.post("/v1/delete", reasoned(body, why, if_generation))
+    changes = client.post("/v1/delete", with_reason(body, why, if_generation))
     nothing = "Nothing to delete: the objects in these files do not exist."
     report_changes(client, changes, wait, timeout_s, form, nothing)
 
@@ -275,11 +272,11 @@ def store(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Apply the body's files, or only print the plan of that."""
+    """Apply the body's files. With `pretend`, only print the plan."""
     if pretend:
         _planned(client, {**body, "adopt": adopt}, form)
         return
-    changes = client.post("/v1/apply", reasoned({**body, "adopt": adopt}, why, if_generation))
+    changes = client.post("/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation))
     report_changes(client, changes, wait, timeout_s, form, summed=True)
 
 
@@ -291,7 +288,7 @@ def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, 
 
 
 def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
-    """Below the lines of each key what changes of it, and the totals at the end."""
+    """The plan table, with details below each object and totals at the end."""
     header, *rows = show(tables.plans(plans), "Nothing would change: the files contain no specs.")
     lines = [header]
     for one in plans:
@@ -301,11 +298,11 @@ def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
     return [*lines, total(plans)] if plans else lines
 
 
-# --- `workload submit`: a workload of a file, or of what the command line says.
+# --- workload submit
 
 
-TYPED = "the command line"
-"""What the file is called that nobody wrote."""
+COMMAND_LINE = "the command line"
+"""File name of a spec that is built from options."""
 
 _OPTIONS = (
     ("Name: ", "NAME: "),
@@ -314,9 +311,9 @@ _OPTIONS = (
     ("Cluster: ", "--cluster: "),
     ("Env", "--env: Env"),
     ("Ports", "--publish: Ports"),
-    ("", f"{TYPED}: "),
+    ("", f"{COMMAND_LINE}: "),
 )
-"""How a part of the spec is named to who typed it as an option."""
+"""Maps spec fields to options in error messages."""
 
 
 def submit(
@@ -355,19 +352,19 @@ def submit(
             raise Failure(f"{', '.join(alone)} can only be used with --image, not with a spec file")
         files = _files(source)
     else:
-        files = [{"name": TYPED, "text": _spec(source, image, count, cluster, environment, ports)}]
+        files = [{"name": COMMAND_LINE, "text": _spec(source, image, count, cluster, environment, ports)}]
     try:
         asked = {"resolve": True} if resolve else {}
         body = {"files": files, "kind": "workload", **asked}
         store(client, body, pretend, adopt, if_generation, why, wait, timeout_s, form)
     except Refusal as error:
-        raise Failure(typed(str(error))) from error
+        raise Failure(with_option_names(str(error))) from error
 
 
-def typed(faults: str) -> str:
-    """Faults of what was typed, by the options and without a line, for there is but one."""
+def with_option_names(faults: str) -> str:
+    """Rewrite validation errors to name options instead of lines and fields."""
     for part, option in _OPTIONS:
-        faults = faults.replace(f"{TYPED}:1: {part}", option)
+        faults = faults.replace(f"{COMMAND_LINE}:1: {part}", option)
     return faults
 
 
@@ -381,7 +378,7 @@ def _files(source: str) -> list[dict[str, str]]:
 def _spec(
     name: str, image: str, count: int | None, cluster: str | None, environment: tuple[str, ...], ports: tuple[str, ...]
 ) -> str:
-    """The workload as people write it; faults in its parts are the server's to find."""
+    """Build the workload's spec as JSON. The server validates it."""
     parts = {
         "Name": name,
         "Image": image,

@@ -1,6 +1,6 @@
-"""`backup` and `restore`: the state directory in one file, and back."""
+"""The commands `backup` and `restore`."""
 
-# pathlib would take longer to load than all the rest.
+# pathlib is slow to import.
 # ruff: noqa: PTH100, PTH111
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ def back_up(file: str, folder: str | None, form: str) -> None:
       skep backup /srv/backup/skep.db
       skep backup "skep-$(date +%F).db" --state-dir /srv/skep
     """
-    from pathlib import Path  # noqa: PLC0415 - a moment that no other command needs
+    from pathlib import Path  # noqa: PLC0415 - slow to import
 
     from skep.store.backup import back_up as copy  # noqa: PLC0415
 
     with ServerErrors():
         done = copy(_folder(folder), Path(os.path.abspath(os.path.expanduser(file))))
-    _tell(done, form, f"backed up {_folder(folder)} to {done.path}")
+    _report(done, form, f"backed up {_folder(folder)} to {done.path}")
 
 
 def restore(file: str, force: bool, folder: str | None, form: str) -> None:
@@ -46,13 +46,13 @@ def restore(file: str, force: bool, folder: str | None, form: str) -> None:
       skep restore /srv/backup/skep.db
       skep restore skep-2026-12-18.db --state-dir /srv/skep --force
     """
-    from pathlib import Path  # noqa: PLC0415 - a moment that no other command needs
+    from pathlib import Path  # noqa: PLC0415 - slow to import
 
     from skep.store.backup import restore as put_back  # noqa: PLC0415
 
     with ServerErrors():
         done = put_back(Path(os.path.abspath(os.path.expanduser(file))), _folder(folder), force=force)
-    _tell(done, form, f"restored {done.path}")
+    _report(done, form, f"restored {done.path}")
 
 
 def _folder(folder: str | None) -> Any:
@@ -61,7 +61,7 @@ def _folder(folder: str | None) -> Any:
     return Path(os.path.abspath(os.path.expanduser(folder) if folder else state_dir(os.environ, os.getuid())))
 
 
-def _tell(done: Any, form: str, what: str) -> None:
+def _report(done: Any, form: str, what: str) -> None:
     view = {"path": str(done.path), "specs": done.specs, "files": done.files}
     specs = f"{done.specs} spec{'s' * (done.specs != 1)}"
     emit(view, form, lambda: [f"{what}: {specs}"])

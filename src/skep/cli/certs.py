@@ -1,6 +1,6 @@
-"""`certs`: certificates for engines, for skep, and for those who use them. Nobody is asked: all is in a folder."""
+"""The `certs` commands. They work on a folder and need no server."""
 
-# pathlib would take longer to load than all the rest.
+# pathlib is slow to import.
 # ruff: noqa: PTH100, PTH111, PTH118
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ def ca(folder: str | None, days: int, force: bool, form: str) -> None:
       skep certs ca
       skep certs ca --dir /srv/certs --days 1825
     """
-    place = _place(folder)
+    place = _open_folder(folder)
     with ServerErrors():
         made = place.make_ca(time.time(), days, force=force)
-    _tell([made], form, "made the CA")
+    _report([made], form, "made the CA")
 
 
 def server(
@@ -86,13 +86,13 @@ def _make(
     force: bool,
     form: str,
 ) -> None:
-    from skep.certificates.ca import Use, wanted  # noqa: PLC0415 - what no other command needs
+    from skep.certificates.ca import Use, wanted  # noqa: PLC0415 - slow to import
 
-    place = _place(folder)
+    place = _open_folder(folder)
     with ServerErrors():
         asked = wanted(name, tuple(Use(use) for use in uses), role, addresses)
         made = place.make(name, asked, time.time(), days, force=force)
-    _tell([made], form, "made")
+    _report([made], form, "made")
 
 
 def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: str) -> None:
@@ -106,13 +106,13 @@ def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: st
       skep certs renew
       skep certs renew ann node-1
     """
-    place = _place(folder)
+    place = _open_folder(folder)
     with ServerErrors():
         made = place.renew(names, time.time(), days or 0)
-    _tell(made, form, "renewed", f"There are no certificates in {place.path}.")
+    _report(made, form, "renewed", f"There are no certificates in {place.path}.")
 
 
-def listed(folder: str | None, within_days: int | None, form: str) -> None:
+def ls(folder: str | None, within_days: int | None, form: str) -> None:
     """List certificates with their roles and expiry dates.
 
     With --check, exits 1 if a certificate is unusable or expires within DAYS.
@@ -122,7 +122,7 @@ def listed(folder: str | None, within_days: int | None, form: str) -> None:
       skep certs ls
       skep certs ls --check 30
     """
-    place = _place(folder)
+    place = _open_folder(folder)
     now_s = time.time()
     with ServerErrors():
         found = [_view(one, now_s) for one in place.listed(now_s)]
@@ -150,7 +150,7 @@ def certificates(found: Iterable[View]) -> Table:
 
 
 def _check(found: Sequence[View], within_days: int) -> None:
-    """Failure with each certificate that needs to be looked after."""
+    """Raise Failure if any certificate is broken, expired or about to expire."""
     flush()
     faults = [f"{one['name']} can't be used: {one['detail']}" for one in found if one["state"] == "broken"]
     for one in found:
@@ -164,7 +164,7 @@ def _check(found: Sequence[View], within_days: int) -> None:
 
 
 def _view(one: Any, now_s: float) -> View:
-    """As JSON has it. `daysLeft` counts whole days."""
+    """The JSON form of a certificate. `daysLeft` counts whole days."""
     return {
         "name": one.name,
         "path": one.path,
@@ -180,12 +180,12 @@ def _view(one: Any, now_s: float) -> View:
     }
 
 
-def _tell(made: Sequence[Any], form: str, done: str, nothing: str = "") -> None:
+def _report(made: Sequence[Any], form: str, done: str, nothing: str = "") -> None:
     now_s = time.time()
-    emit([_view(one, now_s) for one in made], form, lambda: [f"{done} {_words(one)}" for one in made] or [nothing])
+    emit([_view(one, now_s) for one in made], form, lambda: [f"{done} {_summary(one)}" for one in made] or [nothing])
 
 
-def _words(one: Any) -> str:
+def _summary(one: Any) -> str:
     if one.use == "ca":
         return f"in {one.path}"
     role = f" ({one.role})" if one.role else ""
@@ -194,14 +194,14 @@ def _words(one: Any) -> str:
 
 
 def _day(seconds: float) -> str:
-    """In UTC, as certificates have it."""
+    """The date in UTC, as in certificates."""
     return time.strftime("%Y-%m-%d", time.gmtime(seconds)) if seconds else ""
 
 
-def _place(folder: str | None) -> Any:
-    from pathlib import Path  # noqa: PLC0415 - its classes are the adapters'
+def _open_folder(folder: str | None) -> Any:
+    from pathlib import Path  # noqa: PLC0415 - slow to import
 
-    from skep.certificates.folder import CertificateFolder  # noqa: PLC0415 - what no other command needs
+    from skep.certificates.folder import CertificateFolder  # noqa: PLC0415 - slow to import
 
     named = os.path.expanduser(folder) if folder else os.path.join(state_dir(os.environ, os.getuid()), "certs")
     return CertificateFolder(Path(os.path.abspath(named)))

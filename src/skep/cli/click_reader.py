@@ -1,4 +1,4 @@
-"""Help, completion and errors with Click."""
+"""The full parser, built with Click from the command table: help, usage errors and shell completion."""
 
 from __future__ import annotations
 
@@ -16,28 +16,26 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 
-# --- The full reader of command lines, with Click: help, completion, every spelling, and words for what is wrong.
-
 HELP_WORDS = {"group": {"name": "workers", "members": "machines"}, "workload": {"name": "web", "members": "replicas"}}
 
 Read = tuple[Command, dict[str, Any]]
 
 
 def read(arguments: list[str]) -> Read:
-    """The command and its values. ClickException: what is wrong; Exit: help was wanted, and given."""
+    """Return the command and its values. Raises ClickException for wrong usage, and Exit after printing help."""
     with cli.make_context("skep", list(arguments)) as context:
         found: Read = cli.invoke(context)
         return found
 
 
 def complete(arguments: list[str]) -> NoReturn:
-    """Answer a shell that asks what may come next."""
+    """Answer a shell's completion request."""
     cli.main(arguments, prog_name="skep")
     raise AssertionError("Click ends the process itself")
 
 
 class _Type(click.ParamType[Any]):
-    """Text by the parameter's own conversion."""
+    """Adapts a parameter's converter to Click."""
 
     def __init__(self, parameter: Parameter) -> None:
         self.name = parameter.metavar or "text"
@@ -55,7 +53,7 @@ class _Type(click.ParamType[Any]):
 def _parameter(one: Parameter) -> click.Parameter:
     if one.switch:
         return click.Option([*one.flags, one.name], is_flag=True, help=one.help)
-    # Click takes a None that is passed for a value: what is required has no default at all.
+    # Click treats default=None as a value, so required parameters get no default.
     default: dict[str, Any] = {} if one.required or one.many else {"default": one.default}
     kind: click.ParamType[Any] = click.Choice(one.choices) if one.choices else _Type(one)
     if not one.flags:
@@ -93,13 +91,13 @@ def _offer(one: Parameter) -> Any:
 
 
 def _help(row: Command) -> str:
-    """What its function says; with the words in place where several rows have the same function."""
+    """The function's docstring. Placeholders are filled in for the commands that groups and workloads share."""
     text = row.load().__doc__ or ""
     return text.format(kind=row.path[0], command=row.path[-1], **HELP_WORDS[row.path[0]]) if row.fixed else text
 
 
 class TableCommand(click.Command):
-    """A row of the table; called, it gives the row and its values."""
+    """One row of the command table. Invoking it returns the row and the parsed values."""
 
     def __init__(self, row: Command) -> None:
         self.row = row
@@ -114,12 +112,12 @@ class TableCommand(click.Command):
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         if not self.row.settings:
             return super().get_params(ctx)
-        from skep.cli.server import flags  # noqa: PLC0415 - only those who serve need the settings
+        from skep.cli.server import flags  # noqa: PLC0415 - slow to import
 
         return [*flags(), *super().get_params(ctx)]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Click drops `--` and takes what follows for more arguments."""
+        """Split off the words after `--`, which Click would treat as positional arguments."""
         if self.row.passes_on and "--" in args:
             at = args.index("--")
             self._passed = {self.row.passes_on: tuple(args[at + 1 :])}
@@ -136,7 +134,7 @@ class TableCommand(click.Command):
 
 
 class TableGroup(click.Group):
-    """The commands whose path begins with `path`, in the order of the table; each is made when it is wanted."""
+    """The subcommands of `path`, in table order, built on demand."""
 
     def __init__(self, path: tuple[str, ...], **options: Any) -> None:
         super().__init__(**options)
@@ -158,7 +156,7 @@ class TableGroup(click.Group):
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
-        """Click looks for what may have been meant among commands that are made already, and none is."""
+        """Suggest similar names. Click cannot, because the commands are built on demand."""
         try:
             return super().resolve_command(ctx, args)
         except click.NoSuchCommand as error:
@@ -182,10 +180,10 @@ cli = click.command(
 )(_cli)
 
 
-# --- `completion`: what makes a shell complete skep's commands, options and names.
+# --- Shell completion
 
 ASK_S = 0.5
-"""Whoever pressed Tab waits: a server that is slower than this has no names to offer."""
+"""Timeout for completing names. It is short because the user is waiting at the prompt."""
 
 
 def completion(shell: str) -> None:
@@ -199,7 +197,7 @@ def completion(shell: str) -> None:
       skep completion zsh > "${fpath[1]}/_skep"
       skep completion fish > ~/.config/fish/completions/skep.fish
     """
-    from click.shell_completion import get_completion_class  # noqa: PLC0415 - Click is for this alone
+    from click.shell_completion import get_completion_class  # noqa: PLC0415 - only this command needs it
 
     from skep.cli.main import COMPLETES  # noqa: PLC0415
 
@@ -209,7 +207,7 @@ def completion(shell: str) -> None:
 
 
 def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
-    """The names of this kind (group, workload, key, cluster) that begin so; none when no server tells in time."""
+    """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
     try:
         client = Client(socket_path(values.get("socket"), values.get("state_dir")))
         return sorted(name for name in _names(client, kind) if name.startswith(begun))

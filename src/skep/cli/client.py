@@ -1,8 +1,8 @@
-"""API client on the unix socket."""
+"""Finds the server's unix socket and calls the API on it."""
 
 from __future__ import annotations
 
-# pathlib would take longer to load than all the rest.
+# pathlib is slow to import.
 # ruff: noqa: PTH111, PTH118, PTH123
 import os
 from _socket import AF_UNIX, SOCK_STREAM, socket
@@ -18,10 +18,8 @@ if TYPE_CHECKING:
     from typing import Any
 
 
-# --- The server's API over its unix socket. HTTP by hand: http.client would take longer to load than all of a command.
-
 TIMEOUT_S = 30.0
-"""A request only stores or reads; the work comes after it."""
+"""Requests only store or read. The server does the slow work afterwards."""
 
 
 class Client:
@@ -40,7 +38,7 @@ class Client:
         return self._call("DELETE", path, None, TIMEOUT_S)
 
     def _call(self, method: str, path: str, body: object, timeout_s: float) -> Any:
-        """NoServer: nobody listens. Refusal: the server's own words. BrokenOff: it went away. Failure: it was slow."""
+        """Raises NoServer, Refusal or BrokenOff, or a plain Failure for other errors such as a timeout."""
         connection = socket(AF_UNIX, SOCK_STREAM)
         connection.settimeout(timeout_s)
         try:
@@ -81,7 +79,7 @@ class Client:
         return answer
 
 
-# --- Where the server of this user listens.
+# --- Finding the socket
 
 SOCKET_NAME = "skep.sock"
 CONFIG_NAME = "skep.toml"
@@ -98,9 +96,9 @@ def state_dir(environ: Mapping[str, str], uid: int) -> str:
 
 
 def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, str] = os.environ) -> str:
-    """The socket that a flag or SKEP_SOCKET names, else the one of skep.toml, else STATE/skep.sock.
+    """The socket from the flag, SKEP_SOCKET or skep.toml, in that order. The default is STATE/skep.sock.
 
-    Failure: skep.toml can't be read, so that nobody knows.
+    Raises Failure if skep.toml is invalid.
     """
     named = socket or environ.get("SKEP_SOCKET")
     if named:
@@ -112,7 +110,7 @@ def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, st
 
 
 def _configured(config: str) -> str:
-    """What the file of settings says; empty when there is none, or nothing of it."""
+    """The socket named in the settings file, or an empty string."""
     try:
         with open(config, encoding="utf-8") as file:
             text = file.read()
@@ -122,7 +120,7 @@ def _configured(config: str) -> str:
         raise Failure(f"can't read {config}: {error}; name the socket with --socket or SKEP_SOCKET") from error
     if "socket" not in text:
         return ""
-    import tomllib  # noqa: PLC0415 - takes longer to load than all the rest
+    import tomllib  # noqa: PLC0415 - slow to import
 
     try:
         socket = tomllib.loads(text).get("socket", "")

@@ -1,4 +1,8 @@
-"""Table of commands."""
+"""The table of all commands and their options, and a fast parser for it.
+
+Importing Click takes longer than running a whole command, so `read` parses ordinary command lines itself. Everything
+else goes to `click_reader`. tests/cli/test_readers.py checks that both parsers agree.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 
-# --- `90`, `90s`, `5m`, `1h30m` as seconds.
+# --- Durations
 
 
 def seconds(text: str) -> float | None:
@@ -23,7 +27,7 @@ def _is_number(text: str) -> bool:
 
 
 def duration(text: str) -> float:
-    """Seconds; ValueError says what is wrong."""
+    """Parse a duration into seconds, or raise ValueError."""
     found_s = seconds(text)
     if found_s is None:
         raise ValueError(f"{text!r} is not a duration such as 90s, 5m or 1h30m")
@@ -31,7 +35,7 @@ def duration(text: str) -> float:
 
 
 def since(text: str) -> tuple[int, float]:
-    """An event's number, or how long ago: (number, seconds), of which the one that is not meant is 0."""
+    """Parse an event number or a duration into (number, seconds). The unused part is 0."""
     if _is_number(text):
         return int(text), 0.0
     ago_s = seconds(text)
@@ -40,15 +44,15 @@ def since(text: str) -> tuple[int, float]:
     return 0, ago_s
 
 
-# --- What a command is declared with. Both readers of command lines, the quick one and Click, go by these alone.
+# --- Declarations
 
 
 class Parameter:
-    """An option, or without flags an argument, that a command gets as `name`. Arguments are required unless told.
+    """An option, or a positional argument if it has no flags. Arguments are required by default.
 
-    convert: its value of the text; ValueError says what is wrong with that. choices: all that it may be, the first
-    is what an option has when it is not given. many: a tuple of them. switch: an option without a value.
-    completes: whose names a shell may offer (group, workload, key or cluster).
+    name: the function's keyword. convert: parses the text, or raises ValueError. choices: allowed values; the first is
+    an option's default. many: collects a tuple. switch: takes no value. completes: the kind of names for shell
+    completion (group, workload, key or cluster).
     """
 
     def __init__(
@@ -72,11 +76,10 @@ class Parameter:
 
 
 class Command:
-    """A command: what it is called, what it takes, and where its function is (`module:name` in this package).
+    """A command's path, parameters and function (`module:name` in this package).
 
-    fixed: what the function gets besides. client: it also gets a Client. settings: its flags are the server's settings.
-    failure_code: what every error of it ends with, where that is not 1, and 2 for wrong usage. passes_on: the function
-    gets under this name what follows `--`, as it is written.
+    fixed: extra keyword arguments. client: the function also gets a Client. settings: accepts the server's flags.
+    failure_code: replaces exit codes 1 and 2 for errors. passes_on: the keyword that receives the words after `--`.
     """
 
     def __init__(
@@ -96,9 +99,9 @@ class Command:
         self.passes_on = passes_on
 
     def load(self) -> Callable[..., int | None]:
-        """The function; imported only now, for no command needs what the others do. It gives an exit code, or None."""
+        """Import the function on demand. The function returns an exit code or None."""
         module, name = self.function.split(":")
-        # The plain import statement's own function: importlib would have to be loaded first.
+        # __import__ avoids the cost of importing importlib.
         function: Callable[..., int | None] = getattr(__import__(f"skep.cli.{module}", fromlist=[name]), name)
         return function
 
@@ -110,39 +113,39 @@ CONNECTION = (
 )
 
 
-# --- Every command, as a table.
+# --- Command table
 
 WAIT_S = 600.0
-"""As long as a member may take to become healthy for the first time (semantics.md N27)."""
+"""Matches the time that a new member has to become healthy (semantics.md N27)."""
 
 PLAN_FAILED = 255
 """1 means that there are changes."""
 
 DAYS_MAX = 36_500
-"""A hundred years: more would be a slip."""
+"""A hundred years. More is probably a typo."""
 
 
 def count(text: str) -> int:
-    """A whole number from 0 on; ValueError says what is wrong."""
+    """Parse a non-negative integer, or raise ValueError."""
     if not _is_number(text):
         raise ValueError(f"{text!r} must be a whole number, 0 or greater")
     return int(text)
 
 
 def days(text: str) -> int:
-    """How long a certificate is to last, in days; ValueError says what is wrong."""
+    """Parse a certificate's validity in days, or raise ValueError."""
     if not (_is_number(text) and 1 <= int(text) <= DAYS_MAX):
         raise ValueError(f"{text!r} must be from 1 to {DAYS_MAX} days")
     return int(text)
 
 
-def _prints(*forms: str) -> Parameter:
+def _output_option(*forms: str) -> Parameter:
     return Parameter("form", "-o", "--output", choices=forms, help="Output format.")
 
 
-PRINTS = _prints("table", "json", "yaml")
-PRINTS_WIDE = _prints("table", "wide", "json", "yaml")
-PRINTS_SPEC = _prints("json", "yaml")
+OUTPUT = _output_option("table", "json", "yaml")
+OUTPUT_WIDE = _output_option("table", "wide", "json", "yaml")
+OUTPUT_SPEC = _output_option("json", "yaml")
 
 WAITS = (
     Parameter("wait", "--wait", switch=True, help="Wait until the change is complete. Exit 1 if it fails."),
@@ -164,7 +167,7 @@ FILES = Parameter(
     required=True,
     help="Spec file, folder, or - for stdin. May be repeated.",
 )
-FILES_IF_ANY = Parameter(
+OPTIONAL_FILES = Parameter(
     "names", "-f", "--file", metavar="PATH", many=True, help="Also validate this spec file, folder, or - for stdin."
 )
 ADOPT = Parameter("adopt", "--adopt", switch=True, help="Take over existing containers, services or machines.")
@@ -177,7 +180,7 @@ RESOLVE = Parameter(
 CASCADE = Parameter("cascade", "--cascade", switch=True, help="Also delete dependent groups and workloads.")
 ORPHAN = Parameter("orphan", "--orphan", switch=True, help="Leave the containers and machines running.")
 WHY = Parameter("why", "--why", metavar="TEXT", default="", help="Reason for the change, for history and events.")
-WHY_TOLD = Parameter("why", "--why", metavar="TEXT", default="", help="Reason, recorded in the events.")
+WHY_FOR_EVENT = Parameter("why", "--why", metavar="TEXT", default="", help="Reason, recorded in the events.")
 IF_GENERATION = Parameter(
     "if_generation",
     "--if-generation",
@@ -257,30 +260,30 @@ CHECK = Parameter(
 )
 
 
-def _of_keys(kind: str, named: str, removal: str) -> tuple[Command, ...]:
-    """What groups and workloads have alike; `removal` is what its users call removing one."""
+def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ...]:
+    """The commands that groups and workloads share. `removal` names the delete command."""
     name = Parameter("name", metavar=named, completes=kind)
     rows = (
-        ("ls", "listed", (PRINTS_WIDE,)),
-        ("describe", "described", (name, PRINTS)),
-        ("inspect", "inspected", (name, PRINTS_SPEC)),
-        ("scale", "scaled", (name, COUNT, IF_GENERATION, WHY, *WAITS, PRINTS)),
-        ("retry", "retried", (name, WHY, *WAITS, PRINTS)),
-        ("history", "revisions", (name, PRINTS)),
-        ("pause", "paused", (name, WHY, PRINTS)),
-        ("resume", "resumed", (name, WHY, *WAITS, PRINTS)),
-        ("rollback", "rolled_back", (name, TO, IF_GENERATION, WHY, *WAITS, PRINTS)),
-        ("free", "freed", (name, WHY, *WAITS, PRINTS)),
-        (removal, "removed", (name, CASCADE, IF_GENERATION, WHY, *WAITS, PRINTS)),
+        ("ls", "ls", (OUTPUT_WIDE,)),
+        ("describe", "describe", (name, OUTPUT)),
+        ("inspect", "inspect", (name, OUTPUT_SPEC)),
+        ("scale", "scale", (name, COUNT, IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        ("retry", "retry", (name, WHY, *WAITS, OUTPUT)),
+        ("history", "history", (name, OUTPUT)),
+        ("pause", "pause", (name, WHY, OUTPUT)),
+        ("resume", "resume", (name, WHY, *WAITS, OUTPUT)),
+        ("rollback", "rollback", (name, TO, IF_GENERATION, WHY, *WAITS, OUTPUT)),
+        ("free", "free", (name, WHY, *WAITS, OUTPUT)),
+        (removal, "delete", (name, CASCADE, IF_GENERATION, WHY, *WAITS, OUTPUT)),
     )
     return tuple(Command(f"{kind} {one}", f"resources:{does}", *has, fixed={"kind": kind}) for one, does, has in rows)
 
 
 COMMANDS = (
-    Command("apply", "apply:apply", FILES, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, PRINTS),
-    Command("plan", "apply:plan", FILES, ADOPT, RESOLVE, PRINTS, failure_code=PLAN_FAILED),
-    Command("delete", "apply:delete", FILES, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, PRINTS),
-    Command("status", "status:status", PRINTS_WIDE),
+    Command("apply", "apply:apply", FILES, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT),
+    Command("plan", "apply:plan", FILES, ADOPT, RESOLVE, OUTPUT, failure_code=PLAN_FAILED),
+    Command("delete", "apply:delete", FILES, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, OUTPUT),
+    Command("status", "status:status", OUTPUT_WIDE),
     Command(
         "wait",
         "wait:wait",
@@ -301,9 +304,9 @@ COMMANDS = (
         Parameter("key", metavar="[KEY]", required=False, default="", completes="key"),
         FOLLOW,
         SINCE,
-        PRINTS,
+        OUTPUT,
     ),
-    Command("events", "status:events", FOLLOW, SINCE, PRINTS),
+    Command("events", "status:events", FOLLOW, SINCE, OUTPUT),
     Command(
         "group commit",
         "apply:commit",
@@ -313,15 +316,15 @@ COMMANDS = (
         IF_GENERATION,
         WHY,
         *WAITS,
-        PRINTS,
+        OUTPUT,
         fixed={"kind": "group"},
     ),
-    *_of_keys("group", "ID", "destroy"),
-    Command("workload submit", "apply:submit", *SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, PRINTS),
-    *_of_keys("workload", "NAME", "rm"),
-    Command("cluster ls", "status:cluster_ls", PRINTS),
+    *_resource_commands("group", "ID", "destroy"),
+    Command("workload submit", "apply:submit", *SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT),
+    *_resource_commands("workload", "NAME", "rm"),
+    Command("cluster ls", "status:cluster_ls", OUTPUT),
     Command(
-        "cluster describe", "status:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), PRINTS
+        "cluster describe", "status:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), OUTPUT
     ),
     Command(
         "recover",
@@ -329,13 +332,13 @@ COMMANDS = (
         Parameter("name", metavar="CLUSTER", completes="cluster"),
         SURVIVOR,
         CONFIRMED,
-        WHY_TOLD,
-        PRINTS,
+        WHY_FOR_EVENT,
+        OUTPUT,
     ),
-    Command("plugin ls", "plugins:listed", PRINTS, client=False),
-    Command("plugin start", "plugins:started", PLUGINS_TO_START, client=False, passes_on="flags"),
-    Command("plugin stop", "plugins:stopped", PLUGINS, client=False),
-    Command("certs ca", "certs:ca", FOLDER, CA_DAYS, FORCE, PRINTS, client=False),
+    Command("plugin ls", "plugins:ls", OUTPUT, client=False),
+    Command("plugin start", "plugins:start", PLUGINS_TO_START, client=False, passes_on="flags"),
+    Command("plugin stop", "plugins:stop", PLUGINS, client=False),
+    Command("certs ca", "certs:ca", FOLDER, CA_DAYS, FORCE, OUTPUT, client=False),
     Command(
         "certs server",
         "certs:server",
@@ -345,7 +348,7 @@ COMMANDS = (
         FOLDER,
         LEAF_DAYS,
         FORCE,
-        PRINTS,
+        OUTPUT,
         client=False,
     ),
     Command(
@@ -356,7 +359,7 @@ COMMANDS = (
         FOLDER,
         LEAF_DAYS,
         FORCE,
-        PRINTS,
+        OUTPUT,
         client=False,
     ),
     Command(
@@ -365,18 +368,18 @@ COMMANDS = (
         Parameter("names", metavar="[NAME…]", many=True, required=False),
         FOLDER,
         SAME_DAYS,
-        PRINTS,
+        OUTPUT,
         client=False,
     ),
-    Command("certs ls", "certs:listed", FOLDER, CHECK, PRINTS, client=False),
-    Command("config check", "server:check", FILES_IF_ANY, PRINTS_WIDE, client=False, settings=True),
-    Command("image", "status:image", Parameter("which", choices=("node", "example")), PRINTS),
+    Command("certs ls", "certs:ls", FOLDER, CHECK, OUTPUT, client=False),
+    Command("config check", "server:check", OPTIONAL_FILES, OUTPUT_WIDE, client=False, settings=True),
+    Command("image", "status:image", Parameter("which", choices=("node", "example")), OUTPUT),
     Command("serve", "server:serve", client=False, settings=True),
     Command("systemd-unit", "server:systemd_unit", client=False, settings=True),
-    Command("down", "server:down", PRINTS, client=False, settings=True),
-    Command("backup", "backup:back_up", FILE, STATE_DIR, PRINTS, client=False),
-    Command("restore", "backup:restore", FILE, FORCE, STATE_DIR, PRINTS, client=False),
-    Command("version", "status:version", PRINTS),
+    Command("down", "server:down", OUTPUT, client=False, settings=True),
+    Command("backup", "backup:back_up", FILE, STATE_DIR, OUTPUT, client=False),
+    Command("restore", "backup:restore", FILE, FORCE, STATE_DIR, OUTPUT, client=False),
+    Command("version", "status:version", OUTPUT),
     Command("completion", "click_reader:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
 )
 
@@ -388,31 +391,29 @@ SECTIONS = {
     "certs": "Create, renew and list TLS certificates.",
     "config": "Validate settings and specs.",
 }
-"""What stands before a second word, and what its help says."""
+"""Help text of each command that has subcommands."""
 
 
-# --- The quick reader of command lines: for those that are written as most are. Anything else is Click's to read.
-#
-# Click alone takes longer to load than the whole of a command. tests/cli/test_readers.py holds that both read the same.
+# --- Fast parser
 
 
-class _UnusualError(Exception):
-    """It takes Click: for help, for an odd spelling, or to say what is wrong."""
+class _NeedsClickError(Exception):
+    """The command line needs Click: help, a rare spelling or a usage error."""
 
 
 def read(arguments: list[str]) -> tuple[Command, dict[str, Any]] | None:
-    """The command and its values; None for what is not plainly right."""
-    command = _named(arguments)
+    """Return the command and its values, or None if Click must parse the line."""
+    command = _find_command(arguments)
     if command is None or command.settings:
         return None
     try:
         passed: dict[str, Any] = {command.passes_on: ()} if command.passes_on else {}
         return command, {**_values(command.parameters, arguments[len(command.path) :]), **passed}
-    except (_UnusualError, ValueError):
+    except (_NeedsClickError, ValueError):
         return None
 
 
-def _named(arguments: list[str]) -> Command | None:
+def _find_command(arguments: list[str]) -> Command | None:
     for size in (1, 2):
         path = tuple(arguments[:size])
         for command in COMMANDS:
@@ -430,21 +431,21 @@ def _values(parameters: tuple[Parameter, ...], words: list[str]) -> dict[str, An
         if word[:1] != "-" or word == "-":
             texts.append(word)
             continue
-        flag, attached = _apart(word)
+        flag, attached = _split_flag(word)
         option = _option(flags, flag)
         if option.switch:
             given[option.name] = _set(attached)
             continue
         value = _value(option, next(rest, "") if attached is None else attached)
         given[option.name] = (*given[option.name], value) if option.many else value
-    _place([one for one in parameters if not one.flags], texts, given)
+    _assign_arguments([one for one in parameters if not one.flags], texts, given)
     if any(one.required and given[one.name] in {None, ()} for one in parameters):
-        raise _UnusualError
+        raise _NeedsClickError
     return given
 
 
-def _apart(word: str) -> tuple[str, str | None]:
-    """The flag, and its value where that is written with it: `--file=x`, `-fx`."""
+def _split_flag(word: str) -> tuple[str, str | None]:
+    """Split `--file=x` or `-fx` into flag and value."""
     if word[:2] == "--":
         flag, equals, value = word.partition("=")
         return flag, value if equals else None
@@ -452,31 +453,31 @@ def _apart(word: str) -> tuple[str, str | None]:
 
 
 def _set(attached: str | None) -> bool:
-    """A switch takes no value; several in one word are Click's to read."""
+    """A switch takes no value. Combined switches are left to Click."""
     if attached is not None:
-        raise _UnusualError
+        raise _NeedsClickError
     return True
 
 
 def _option(flags: dict[str, Parameter], word: str) -> Parameter:
     option = flags.get(word)
     if option is None:
-        raise _UnusualError
+        raise _NeedsClickError
     return option
 
 
 def _value(parameter: Parameter, text: str) -> Any:
     if not text or (text[0] == "-" and text != "-") or (parameter.choices and text not in parameter.choices):
-        raise _UnusualError
+        raise _NeedsClickError
     return parameter.convert(text)
 
 
-def _place(arguments: list[Parameter], texts: list[str], given: dict[str, Any]) -> None:
-    """Each argument its text, in order; one that takes many takes all that are left."""
+def _assign_arguments(arguments: list[Parameter], texts: list[str], given: dict[str, Any]) -> None:
+    """Assign the positional arguments in order. A `many` argument takes the rest."""
     for one in arguments:
         if one.many:
             given[one.name], texts = tuple(_value(one, text) for text in texts), []
         elif texts:
             given[one.name], texts = _value(one, texts[0]), texts[1:]
     if texts:
-        raise _UnusualError
+        raise _NeedsClickError

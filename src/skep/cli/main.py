@@ -1,4 +1,4 @@
-"""`skep`: reads the command line, runs the command, and sees to how it ends."""
+"""Entry point of `skep`: parses the arguments, runs the command and sets the exit code."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ if TYPE_CHECKING:
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
-"""What a shell reports for a process that SIGPIPE ended."""
+"""The shell's exit code for a process killed by SIGPIPE."""
 INTERNAL = 70
 COMPLETES = "_SKEP_COMPLETE"
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
-    """Run a command line and exit with its code; whatever happens, the user sees a sentence and no traceback."""
-    _open_what_is_closed()
+    """Run a command and exit with its code. Errors are printed without a traceback."""
+    _replace_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):
-        sys.stdout.reconfigure(errors="backslashreplace")  # as stderr: what an encoding lacks is no reason to fail
+        sys.stdout.reconfigure(errors="backslashreplace")  # escape unencodable characters, as stderr does
     sys.exit(_run(sys.argv[1:] if arguments is None else list(arguments)))
 
 
-def _open_what_is_closed() -> None:
-    """Where standard output is closed, to print is an error like that of a full disk; of standard error it is none."""
+def _replace_closed_streams() -> None:
+    """Make writes to a closed stdout raise OSError, and discard writes to a closed stderr."""
     if sys.stdout is None:
         sys.stdout = os.fdopen(os.open(os.devnull, os.O_RDONLY), "w")
     if sys.stderr is None:
@@ -42,22 +42,22 @@ def _open_what_is_closed() -> None:
 def _run(arguments: list[str]) -> int:
     try:
         found = None if COMPLETES in os.environ else commands.read(arguments)
-        return _run_unusual(arguments) if found is None else run(*found)
+        return _run_with_click(arguments) if found is None else run(*found)
     except KeyboardInterrupt:
         return INTERRUPTED
     except BrokenPipeError:
         drop_output()
         return BROKEN_PIPE
-    except Exception as error:  # the outermost seam: told in a sentence, and raised for who asks
+    except Exception as error:  # last resort
         if os.environ.get("SKEP_DEBUG"):
             raise
         sys.stderr.write(f"skep: internal error: {type(error).__name__}: {error}; set SKEP_DEBUG=1 for a traceback\n")
         return INTERNAL
 
 
-def _run_unusual(arguments: list[str]) -> int:
-    """With Click: help, completion, and what is wrong with the line."""
-    import click  # noqa: PLC0415 - takes longer to load than all the rest
+def _run_with_click(arguments: list[str]) -> int:
+    """Use Click for help, completion, rare spellings and usage errors."""
+    import click  # noqa: PLC0415 - slow to import
 
     from skep.cli import click_reader  # noqa: PLC0415
 
@@ -78,7 +78,7 @@ def _run_unusual(arguments: list[str]) -> int:
 
 
 def run(command: Command, values: dict[str, Any]) -> int:
-    """Call the command's function; its exit code. Nothing is done until what it printed is written."""
+    """Run the command, flush its output and return its exit code."""
     code = _code(command, lambda: _call(command, values))
     return _code(command, flush) or code
 
@@ -98,7 +98,7 @@ def _call(command: Command, values: dict[str, Any]) -> int | None:
 
     socket, folder, no_color = (values.pop(name) for name in ("socket", "state_dir", "no_color"))
     if no_color:
-        os.environ["NO_COLOR"] = "1"  # what rich draws goes by it, too
+        os.environ["NO_COLOR"] = "1"  # rich reads this variable too
     return command.load()(Client(socket_path(socket, folder)), **command.fixed, **values)
 
 

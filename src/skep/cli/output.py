@@ -1,4 +1,8 @@
-"""Tables, JSON, YAML, errors."""
+"""Prints errors, tables, JSON and YAML.
+
+JSON and YAML are written here because their libraries are slow to import. ruamel.yaml alone takes longer than a whole
+command.
+"""
 
 from __future__ import annotations
 
@@ -14,28 +18,28 @@ if TYPE_CHECKING:
     Given = TypeVar("Given")
 
 
-# --- Errors with a text for the user and an exit code for scripts.
+# --- Errors
 
 
-class Failure(Exception):  # noqa: N818 - it is told to people, in a sentence
+class Failure(Exception):  # noqa: N818 - a message for the user
     """Printed to stderr as `skep: …`; exits 1 unless the command says otherwise."""
 
     def show(self) -> None:
-        """Control characters stay out of the terminal, whoever worded the message."""
+        """Print the message without control characters."""
         text = "".join(one if one.isprintable() or one == "\n" else " " for one in str(self))
         sys.stderr.write(f"skep: {text}\n")
 
 
 class NoServer(Failure):
-    """Nobody listens on the socket."""
+    """No process listens on the socket."""
 
 
 class BrokenOff(Failure):
-    """The connection ended before the answer did, as when the server is killed; what was asked for may be done."""
+    """The connection closed before the response was complete. The request may have taken effect."""
 
 
 class Refusal(Failure):
-    """The server answered with an error. `status` is HTTP's, `faults` how many things are wrong with what was sent."""
+    """The server returned an error. `status` is the HTTP status, `faults` the number of validation errors."""
 
     def __init__(self, status: int, body: Mapping[str, Any]) -> None:
         self.status, self.faults = status, len(body.get("faults") or ())
@@ -50,7 +54,7 @@ def _text(body: Mapping[str, Any]) -> str:
     return f"{len(faults)} errors, nothing was changed:\n{text}"
 
 
-# --- Printing: tables for people, JSON and YAML for programs.
+# --- Tables and text
 
 COLOURS = {
     "Ready": 32,
@@ -73,27 +77,27 @@ COLOURS = {
     "expired": 31,
     "broken": 31,
 }
-"""By the first word in a STATE column, as ANSI numbers (green, red); any other word is yellow."""
+"""ANSI colour (green or red) for the first word in a STATE column. Other words are yellow."""
 YELLOW = 33
 
-FREE = frozenset({"DETAIL", "MESSAGE", "NEXT", "ERROR"})
-"""Columns that may be cut: what stands there is prose. Names and IDs are for copying."""
+PROSE_COLUMNS = frozenset({"DETAIL", "MESSAGE", "NEXT", "ERROR"})
+"""Prose columns, which may be truncated. Names and IDs stay whole so that users can copy them."""
 
 SOON_S = 120.0
-"""Up to here seconds are what people count in."""
+"""Shorter delays are shown in seconds."""
 
 ISO_CHARACTERS = len("2026-11-22T06:30:18Z")
 
-FREE_CELLS_MIN = 8
-"""Less of a text says nothing; the line is broken by the terminal then."""
+PROSE_WIDTH_MIN = 8
+"""Minimum width of a truncated column. If the row is still too wide, the terminal wraps it."""
 
 
 INDENT = "  "
-"""Before what stands below a row of a table."""
+"""Indentation of the details below a table row."""
 
 
 class Table:
-    """Rows under stable column names; on a terminal, its free texts are cut to what fits."""
+    """Rows under stable column names. On a terminal, prose columns are truncated to fit."""
 
     __slots__ = ("columns", "rows")
 
@@ -107,10 +111,9 @@ class Table:
         return [_line(row, widths, state if number else -1) for number, row in enumerate(texts)]
 
     def folded(self, width: int, colour: bool = False) -> list[str]:
-        """The same with nothing cut: where it is too wide, its free texts stand below their row, with the name of their
-        column if it is not the only one."""
+        """Like `lines`, but prose that does not fit moves below its row instead of being truncated."""
         texts = [self.columns, *(tuple(plain(cell) or "-" for cell in row) for row in self.rows)]
-        free = [index for index, name in enumerate(self.columns) if name in FREE]
+        free = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
         if not free or sum(self._widths(texts, None)) + 2 * (len(self.columns) - 1) <= width:
             return self.lines(colour=colour)
         kept = [index for index in range(len(self.columns)) if index not in free]
@@ -131,14 +134,14 @@ class Table:
 
     def _widths(self, texts: Sequence[Sequence[str]], width: int | None) -> list[int]:
         widths = [max(cells(row[index]) for row in texts) for index in range(len(self.columns))]
-        free = [index for index, name in enumerate(self.columns) if name in FREE]
+        free = [index for index, name in enumerate(self.columns) if name in PROSE_COLUMNS]
         while width is not None and free:
             excess = sum(widths) + 2 * (len(widths) - 1) - width
             widest = max(free, key=lambda index: widths[index])
-            if excess <= 0 or widths[widest] <= FREE_CELLS_MIN:
+            if excess <= 0 or widths[widest] <= PROSE_WIDTH_MIN:
                 break
             others = max((widths[index] for index in free if index != widest), default=0)
-            widths[widest] = max(widths[widest] - excess, min(others, widths[widest] - 1), FREE_CELLS_MIN)
+            widths[widest] = max(widths[widest] - excess, min(others, widths[widest] - 1), PROSE_WIDTH_MIN)
         return widths
 
 
@@ -147,7 +150,7 @@ def _cells(row: Sequence[str], kept: Sequence[int]) -> tuple[str, ...]:
 
 
 def wrapped(text: str, width: int) -> list[str]:
-    """Lines of it, broken between words, and what follows the first further in."""
+    """Wrap the text between words, with a hanging indent."""
     lines, line = [], INDENT
     for word in text.split():
         if line.strip() and cells(line) + 1 + cells(word) > width:
@@ -171,7 +174,7 @@ def _coloured(word: str, text: str) -> str:
 
 
 def cells(text: str) -> int:
-    """How many columns of a terminal it takes."""
+    """Display width in terminal columns."""
     if text.isascii():
         return len(text)
     from unicodedata import combining, east_asian_width  # noqa: PLC0415 - few texts need them
@@ -180,7 +183,7 @@ def cells(text: str) -> int:
 
 
 def cut(text: str, width: int) -> str:
-    """At most so many columns of it, with … where something is missing."""
+    """Truncate to `width` columns, ending with an ellipsis."""
     if cells(text) <= width:
         return text
     text = text[:width]
@@ -190,17 +193,17 @@ def cut(text: str, width: int) -> str:
 
 
 def say(*lines: str) -> None:
-    """Print them, one by one: unbuffered, Python takes half of a long text for all of it when its reader goes away."""
+    """Print line by line: in unbuffered mode, Python misses a partial write of a long text to a closed pipe."""
     printing(lambda: sys.stdout.writelines(f"{line}\n" for line in lines))
 
 
 def flush() -> None:
-    """Have it written now what was printed. Failure: as `printing`."""
+    """Flush stdout. Raises Failure if it is full or closed."""
     printing(sys.stdout.flush)
 
 
 def printing(act: Callable[[], Given]) -> Given:
-    """What `act` gives, which prints. Failure: standard output is full, or closed."""
+    """Call `act` and return its result. Raises Failure if stdout is full or closed."""
     try:
         return act()
     except BrokenPipeError:
@@ -211,12 +214,12 @@ def printing(act: Callable[[], Given]) -> Given:
 
 
 def drop_output() -> None:
-    """What is still to be written goes nowhere: the interpreter's last flush shall not complain either."""
+    """Discard pending output, so that the interpreter's final flush cannot fail."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def is_utf8() -> bool:
-    """Whether standard output takes UTF-8, which JSON is read as (RFC 8259): in another encoding it has to be ASCII."""
+    """Whether stdout is UTF-8. In any other encoding, JSON must be limited to ASCII (RFC 8259)."""
     return (sys.stdout.encoding or "utf-8").lower() in {"utf-8", "utf8"}
 
 
@@ -229,19 +232,19 @@ def emit(data: Any, form: str, text: Callable[[], Sequence[str]]) -> None:
 
 
 def show(table: Table, nothing: str = "") -> list[str]:
-    """The lines of a table, as wide and as colourful as where they go; `nothing` in place of a bare header."""
+    """Format a table for stdout. The text `nothing` replaces an empty table."""
     if nothing and not table.rows:
         return [nothing]
     return table.lines(_columns(), is_colourful()) if sys.stdout.isatty() else table.lines()
 
 
 def show_whole(table: Table) -> list[str]:
-    """As `show`, but nothing is cut: for what is read to the end, like a reason."""
+    """Like `show`, but without truncation."""
     return table.folded(_columns(), is_colourful()) if sys.stdout.isatty() else table.lines()
 
 
 def _columns() -> int:
-    """As shutil.get_terminal_size, which would load five archive formats first."""
+    """Terminal width. Avoids shutil, which is slow to import."""
     told = os.environ.get("COLUMNS", "")
     if told.isascii() and told.isdigit() and int(told):
         return int(told)
@@ -252,12 +255,12 @@ def _columns() -> int:
 
 
 def is_colourful() -> bool:
-    """Whether a terminal may get colours: not with NO_COLOR or --no-color, nor when it is a dumb one."""
+    """False with NO_COLOR, --no-color or a dumb terminal."""
     return not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
 
 
 def age(seconds: float) -> str:
-    """`45s`, `3m`, `2h`, `9d`: the largest unit that is at least one; `-` for what is not known."""
+    """Format as `45s`, `3m`, `2h` or `9d`. A negative age is unknown: `-`."""
     if seconds < 0:
         return "-"
     for unit, size in (("d", 86400), ("h", 3600), ("m", 60)):
@@ -267,7 +270,7 @@ def age(seconds: float) -> str:
 
 
 def soon(seconds: float, at_s: float) -> str:
-    """`in 40 s (12:03:10)`: how long from now, and when in this user's time zone; a moment counts as a second."""
+    """Format as `in 40 s (12:03:10)`, in local time. The delay is at least one second."""
     clock = time.strftime("%H:%M:%S", time.localtime(at_s))
     if seconds < SOON_S:
         return f"in {max(1, round(seconds))} s ({clock})"
@@ -278,7 +281,7 @@ RETRY = "next try at "
 
 
 def localised(text: str) -> str:
-    """`next try at 12:03:10`, in this user's time zone, where the server wrote the whole moment in UTC."""
+    """Convert the UTC timestamp after `next try at` to the local time of day."""
     before, mark, after = text.partition(RETRY)
     if not mark or len(after) < ISO_CHARACTERS:
         return text
@@ -297,32 +300,32 @@ def moment(seconds: float) -> str:
 
 
 def plain(text: str) -> str:
-    """One line without control characters, for engines and plugins word messages as they like."""
+    """Reduce untrusted text from engines and plugins to one line without control characters."""
     shown = "".join(one if one.isprintable() else " " for one in text)
     return " ".join(shown.split())
 
 
-# --- JSON and YAML for programs that read what is printed; the libraries for them take longer to load than a command.
+# --- JSON and YAML
 
 ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f"}
-"""What both know under these names."""
+"""Escapes that JSON and YAML share."""
 
 PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./ :@,+=()")
 WORDS = frozenset({"true", "false", "null", "yes", "no", "on", "off", "y", "n"})
-"""What is no text in YAML, be it 1.1 or 1.2."""
+"""Words that YAML 1.1 or 1.2 reads as a boolean or null."""
 
 KEY_CHARACTERS_MAX = 500
-"""YAML looks no further than 1,024 for the colon behind a key; escapes take up to ten."""
+"""Longer keys use the `? key` form. YAML limits ordinary keys to 1,024 characters."""
 
 
 def json_lines(value: Any, *, ascii_only: bool = False) -> list[str]:
-    """What json.dumps gives with an indent of 2, line by line. `ascii_only`: other characters as `\\u00e9`."""
+    """The lines of `json.dumps(value, indent=2)`. `ascii_only` escapes all other characters."""
     lines = _json_lines(value)
     return [_in_ascii(line) for line in lines] if ascii_only else lines
 
 
 def _in_ascii(line: str) -> str:
-    """JSON has no other characters outside its texts; those beyond 16 bits are two of them there."""
+    """Non-ASCII characters occur only inside strings. Above 16 bits they become surrogate pairs."""
     return "".join(one if one <= "~" else _units(one) for one in line)
 
 
@@ -346,18 +349,18 @@ def _enclosed(begin: str, parts: list[list[str]], end: str) -> list[str]:
 
 
 def yaml_lines(value: Any) -> list[str]:
-    """The same in YAML's block style, line by line; texts are quoted where they might be taken for something else."""
+    """The value as lines of block-style YAML. Ambiguous strings are quoted."""
     if isinstance(value, dict) and value:
         return [line for key, one in value.items() for line in _yaml_entry(_yaml_text(key), one)]
     if isinstance(value, list | tuple) and value:
-        return [line for one in value for line in _hung("- ", yaml_lines(one))]
+        return [line for one in value for line in _hanging_indent("- ", yaml_lines(one))]
     return [_scalar(value, _yaml_text, _yaml_float)]
 
 
 def _yaml_entry(key: str, value: Any) -> list[str]:
     lines = yaml_lines(value)
     if len(key) > KEY_CHARACTERS_MAX:
-        return [f"? {key}", *_hung(": ", lines)]
+        return [f"? {key}", *_hanging_indent(": ", lines)]
     if isinstance(value, dict) and value:
         return [f"{key}:", *(f"  {line}" for line in lines)]
     return [f"{key}:", *lines] if isinstance(value, list | tuple) and value else [f"{key}: {lines[0]}"]
@@ -367,7 +370,7 @@ def _headed(head: str, lines: Sequence[str]) -> list[str]:
     return [head + lines[0], *lines[1:]]
 
 
-def _hung(head: str, lines: Sequence[str]) -> list[str]:
+def _hanging_indent(head: str, lines: Sequence[str]) -> list[str]:
     return [head + lines[0], *(f"  {line}" for line in lines[1:])]
 
 
@@ -386,7 +389,7 @@ def _json_float(value: float) -> str:
 
 
 def _yaml_float(value: float) -> str:
-    """For YAML 1.1, 1e-05 is a text: it wants a point."""
+    """YAML 1.1 needs a decimal point: it reads 1e-05 as a string."""
     text = repr(value)
     pointed = text if "." in text else text.replace("e", ".0e")
     return {"nan": ".nan", "inf": ".inf", "-inf": "-.inf"}.get(text) or pointed
@@ -411,7 +414,7 @@ def _yaml_character(one: str) -> str:
     return f"\\U{ord(one):08x}"
 
 
-# --- What the server's own code raises, for the commands that call it.
+# --- Errors from server code
 
 
 class ServerErrors:
@@ -426,7 +429,7 @@ class ServerErrors:
 
 
 def texts_of(error: BaseException) -> list[str] | None:
-    """The words of SkepErrors, also of a group that holds nothing else. By name: no client imports their class."""
+    """The messages of a SkepError or a group of them, otherwise None. Matches the class name to avoid an import."""
     if isinstance(error, BaseExceptionGroup):
         parts = [texts_of(one) for one in error.exceptions]
         return None if None in parts else [text for part in parts for text in part or ()]

@@ -1,4 +1,4 @@
-"""Plugin commands."""
+"""The `plugin` commands: list, start and stop external plugins."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
 
-# --- Plugins that are programs of their own: where they listen, and who answers there (infrakit-compat.md 2.1, 2.3).
+# --- Plugin state
 
 
 ASK_S = 2.0
-"""A plugin tells from memory what it is."""
+"""Handshake timeout. Plugins answer a handshake from memory."""
 
 
 ANSWERING, SILENT, STALE = "answering", "silent", "stale"
-"""It tells what it is; it may be there and does not; nobody listens."""
+"""The handshake succeeded; it failed or timed out; no process is listening."""
 
 
 class Plugin:
-    """One plugin, and how it is. `pid` is 0 where that can't be known; `kinds` are as `Instance 0.1.0`."""
+    """A plugin and its state. `pid` is 0 if unknown. `kinds` are interfaces, such as `Instance 0.1.0`."""
 
     def __init__(self, name: str, address: str) -> None:
         self.name, self.address = name, address
@@ -79,23 +79,23 @@ def _local_plugin(folder: str, name: str) -> Plugin | None:
     return Plugin(name, found.address) if found and found.is_local else None
 
 
-# --- `plugin`: the plugins that are programs of their own.
+# --- Commands
 
 PROGRAMS = {"group": "infrakit-group-default", "group-stateless": "infrakit-group-default"}
-"""Programs that are not called after the socket that they have unless told (infrakit-compat.md 1.1)."""
+"""Programs whose name does not follow from their socket's name (infrakit-compat.md 1.1)."""
 
 START_S = 20.0
 """Ten times as long as a program takes to load on a busy host."""
 STOP_S = 15.0
-"""InfraKit's programs let calls go on for 10 s once they are told to stop."""
-LOOK_S = 0.05
+"""InfraKit's programs give running calls 10 s to finish."""
+POLL_S = 0.05
 
 LOGS = "logs"
-"""Below the folder of the sockets: a file among them is taken for a broken plugin, a folder is not."""
+"""Subfolder for logs. A log file next to the sockets would be reported as a broken plugin."""
 TAIL_BYTES = 2000
 
 
-def listed(form: str) -> None:
+def ls(form: str) -> None:
     """List external plugins with their state and interfaces.
 
     Plugin sockets are in $INFRAKIT_PLUGINS_DIR, by default ~/.infrakit/plugins. Plugins that are built into `skep
@@ -130,7 +130,7 @@ def plugins(found: Iterable[Plugin]) -> Table:
     return Table(("NAME", "STATE", "PID", "KINDS", "LISTEN", "DETAIL"), rows)
 
 
-def started(names: tuple[str, ...], flags: tuple[str, ...]) -> None:
+def start(names: tuple[str, ...], flags: tuple[str, ...]) -> None:
     """Start plugins in the background.
 
     Runs `infrakit-NAME` (`infrakit-group-default` for `group`) and waits until it responds on the socket NAME. The
@@ -151,7 +151,7 @@ def started(names: tuple[str, ...], flags: tuple[str, ...]) -> None:
     _all([one.wait for one in begun])
 
 
-def stopped(names: tuple[str, ...]) -> None:
+def stop(names: tuple[str, ...]) -> None:
     """Stop plugins.
 
     Sends SIGTERM to each plugin and waits until its socket is gone. A stale socket is removed.
@@ -165,7 +165,7 @@ def stopped(names: tuple[str, ...]) -> None:
 
 
 def _all(acts: Iterable[Callable[[], str]]) -> None:
-    """Do them all and tell of each; Failure with what went wrong."""
+    """Run every action and print its result. Raise one Failure with all errors at the end."""
     faults = []
     for act in acts:
         try:
@@ -177,7 +177,7 @@ def _all(acts: Iterable[Callable[[], str]]) -> None:
 
 
 def _checked(names: Iterable[str]) -> tuple[str, ...]:
-    """Each of them once. Failure before anything is done: with one of them nothing can be."""
+    """Remove duplicate names. Raises Failure if any name is invalid."""
     wanted = tuple(dict.fromkeys(names))
     wrong = [repr(name) for name in wanted if _is_wrong(name)]
     if wrong:
@@ -190,7 +190,7 @@ def _is_wrong(name: str) -> bool:
 
 
 class _Start:
-    """A program that was begun, unless its plugin answers already."""
+    """Starts a plugin's program unless the plugin already responds."""
 
     def __init__(self, folder: str, name: str, flags: tuple[str, ...]) -> None:
         self._folder, self._name, self._flags = folder, name, flags
@@ -199,7 +199,7 @@ class _Start:
         self._from, self._pid, self._fault = 0, 0, ""
         if self._before is None:
             try:
-                self._begin(_program(name))
+                self._spawn(_program(name))
             except (Failure, OSError) as error:
                 self._fault = f"can't start {name}: {error}"
 
@@ -207,8 +207,8 @@ class _Start:
         found = _local_plugin(self._folder, self._name)
         return found if found is not None and found.ask().state == ANSWERING else None
 
-    def _begin(self, program: str) -> None:
-        """In a session of its own, so that no terminal takes it along; what it says goes to its log."""
+    def _spawn(self, program: str) -> None:
+        """Spawn in a new session, so that the program outlives the terminal. Its output goes to the log."""
         for folder in (self._folder, os.path.dirname(self._log)):
             os.makedirs(folder, mode=0o700, exist_ok=True)
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -226,7 +226,7 @@ class _Start:
             os.close(log)
 
     def wait(self) -> str:
-        """What became of it."""
+        """Wait until the plugin responds, and return the message to print."""
         if self._fault:
             raise Failure(self._fault)
         if self._before is not None:
@@ -235,23 +235,23 @@ class _Start:
         end_s = time.monotonic() + START_S
         while not self._is_ours(self._answering()):
             if os.waitpid(self._pid, os.WNOHANG)[0]:
-                raise Failure(f"{self._name} exited during startup:\n{self._said()}")
+                raise Failure(f"{self._name} exited during startup:\n{self._log_tail()}")
             if time.monotonic() > end_s:
                 raise Failure(
                     f"{self._name} (process {self._pid}) did not respond within {START_S:g} s: see {self._log}"
                 )
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
         return f"started {self._name} as process {self._pid}; its log is {self._log}"
 
     def _is_ours(self, found: Plugin | None) -> bool:
-        """Whether who answers is of the session that was begun; one that is hidden from here is taken to be."""
+        """Whether the responding process is in the spawned session. Assumed true if its PID is unknown."""
         try:
             return found is not None and (found.pid == 0 or os.getsid(found.pid) == self._pid)
         except ProcessLookupError:
             return False
 
-    def _said(self) -> str:
-        """The end of what it wrote into its log."""
+    def _log_tail(self) -> str:
+        """The end of the program's log."""
         with open(self._log, "rb") as file:
             file.seek(self._from)
             text = file.read().strip()
@@ -259,7 +259,7 @@ class _Start:
 
 
 def _program(name: str) -> str:
-    """Its path: beside this one, for they are installed together, else where a shell would find it."""
+    """Find the program next to this interpreter, then on PATH."""
     program = PROGRAMS.get(name, f"infrakit-{name}")
     folders = [os.path.dirname(sys.executable), *os.environ.get("PATH", os.defpath).split(os.pathsep)]
     for folder in folders:
@@ -282,7 +282,7 @@ def _stop(folder: str, name: str) -> str:
         return f"removed the stale socket of {name}"
     if found.pid <= 0:
         raise Failure(f"cannot identify the process that listens on {found.address}: stop it manually")
-    from signal import SIGTERM  # noqa: PLC0415 - brings much, and a listing needs none of it
+    from signal import SIGTERM  # noqa: PLC0415 - slow to import
 
     try:
         os.kill(found.pid, SIGTERM)
@@ -294,12 +294,12 @@ def _stop(folder: str, name: str) -> str:
     while _mark(found) == mark:
         if time.monotonic() > end_s:
             raise Failure(f"{name}, process {found.pid}, is still running {STOP_S:g} s after SIGTERM")
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
     return f"stopped {name}, process {found.pid}"
 
 
 def _mark(plugin: Plugin) -> tuple[int, int]:
-    """Another one for another socket at its place; zeros for none."""
+    """Identifies the socket file, to detect its replacement. Zeros if it is missing."""
     try:
         status = os.lstat(plugin.address)
     except FileNotFoundError:

@@ -1,10 +1,10 @@
-"""`group` and `workload`: what works on one key by its name. Both have the same commands."""
+"""The commands that `skep group` and `skep workload` share. Their docstrings are templates for the help."""
 
 from __future__ import annotations
 
 from skep.blocking_http import quoted
 from skep.cli import tables
-from skep.cli.apply import asked, reasoned, report_changes
+from skep.cli.apply import report_changes, with_query, with_reason
 from skep.cli.output import Failure, emit, show, show_whole
 
 TYPE_CHECKING = False
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from skep.cli.tables import View
 
 
-def listed(client: Client, kind: str, form: str) -> None:
+def ls(client: Client, kind: str, form: str) -> None:
     """List all {kind}s.
 
     \b
@@ -29,7 +29,7 @@ def listed(client: Client, kind: str, form: str) -> None:
     emit(views, form, lambda: show(tables.keys(views, columns), f"There are no {kind}s."))
 
 
-def described(client: Client, kind: str, name: str, form: str) -> None:
+def describe(client: Client, kind: str, name: str, form: str) -> None:
     """Show the status of a {kind} in detail.
 
     Shows the state and the conditions. For each member, shows the node, state, restarts, next action and last error.
@@ -43,14 +43,14 @@ def described(client: Client, kind: str, name: str, form: str) -> None:
 
 
 def description(view: View, whole: Callable[[Table], list[str]]) -> list[str]:
-    """All about one key: `whole` makes lines of a table, with nothing cut."""
+    """The output of `describe`. `whole` formats a table without truncation."""
     lines = tables.facts(view)
     for table in (tables.conditions(view), tables.replicas(view)):
         lines += ["", *whole(table)] if table.rows else []
     return lines
 
 
-def inspected(client: Client, kind: str, name: str, form: str) -> None:
+def inspect(client: Client, kind: str, name: str, form: str) -> None:
     """Print the stored spec of a {kind}.
 
     \b
@@ -61,7 +61,7 @@ def inspected(client: Client, kind: str, name: str, form: str) -> None:
     emit(client.get(path_of(kind, name) + "/spec"), form, list)
 
 
-def scaled(
+def scale(
     client: Client,
     kind: str,
     name: str,
@@ -80,21 +80,21 @@ def scaled(
     Example:
       skep {kind} {command} {name} 3 --wait
     """
-    change = client.post(path_of(kind, name) + "/scale", reasoned({"count": count}, why, if_generation))
+    change = client.post(path_of(kind, name) + "/scale", with_reason({"count": count}, why, if_generation))
     report_changes(client, [change], wait, timeout_s, form, count=True)
 
 
-def retried(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
+def retry(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
     """Retry a failed {kind} now and reset its back-off.
 
     \b
     Example:
       skep {kind} {command} {name} --wait
     """
-    report_changes(client, [client.post(asked(path_of(kind, name) + "/retry", why))], wait, timeout_s, form)
+    report_changes(client, [client.post(with_query(path_of(kind, name) + "/retry", why))], wait, timeout_s, form)
 
 
-def revisions(client: Client, kind: str, name: str, form: str) -> None:
+def history(client: Client, kind: str, name: str, form: str) -> None:
     """List the revisions of a {kind}.
 
     Shows the time, changes, reason and author of each revision, newest first.
@@ -107,7 +107,7 @@ def revisions(client: Client, kind: str, name: str, form: str) -> None:
     emit(found, form, lambda: show(tables.history(found)))
 
 
-def paused(client: Client, kind: str, name: str, why: str, form: str) -> None:
+def pause(client: Client, kind: str, name: str, why: str, form: str) -> None:
     """Pause the rollouts of a {kind}.
 
     Failed {members} are still replaced, from the previous template, and you can still scale. Other changes wait until
@@ -117,21 +117,21 @@ def paused(client: Client, kind: str, name: str, why: str, form: str) -> None:
     Example:
       skep {kind} {command} {name} --why "the new version is slow"
     """
-    change = client.post(asked(path_of(kind, name) + "/pause", why))
+    change = client.post(with_query(path_of(kind, name) + "/pause", why))
     report_changes(client, [change], False, 0.0, form)
 
 
-def resumed(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
+def resume(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
     """Resume the rollouts of a {kind}.
 
     \b
     Example:
       skep {kind} {command} {name} --wait
     """
-    report_changes(client, [client.post(asked(path_of(kind, name) + "/resume", why))], wait, timeout_s, form)
+    report_changes(client, [client.post(with_query(path_of(kind, name) + "/resume", why))], wait, timeout_s, form)
 
 
-def rolled_back(
+def rollback(
     client: Client,
     kind: str,
     name: str,
@@ -152,12 +152,12 @@ def rolled_back(
       skep {kind} {command} {name} --wait
       skep {kind} {command} {name} --to 3 --why "revision 4 loses orders"
     """
-    body = reasoned({} if to is None else {"to": to}, why, if_generation)
+    body = with_reason({} if to is None else {"to": to}, why, if_generation)
     change = client.post(path_of(kind, name) + "/rollback", body)
     report_changes(client, [change], wait, timeout_s, form)
 
 
-def freed(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
+def free(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s: float, form: str) -> None:
     """Stop managing a {kind} and leave it running.
 
     The {members} stay as they are. Apply the spec again to take them back.
@@ -166,10 +166,10 @@ def freed(client: Client, kind: str, name: str, why: str, wait: bool, timeout_s:
     Example:
       skep {kind} {command} {name}
     """
-    report_changes(client, [client.post(asked(path_of(kind, name) + "/free", why))], wait, timeout_s, form)
+    report_changes(client, [client.post(with_query(path_of(kind, name) + "/free", why))], wait, timeout_s, form)
 
 
-def removed(
+def delete(
     client: Client,
     kind: str,
     name: str,
@@ -187,7 +187,7 @@ def removed(
       skep {kind} {command} {name} --wait
     """
     condition = "" if if_generation is None else f"if_generation={if_generation}"
-    changes = client.delete(asked(path_of(kind, name), why, "cascade=true" if cascade else "", condition))
+    changes = client.delete(with_query(path_of(kind, name), why, "cascade=true" if cascade else "", condition))
     report_changes(client, changes, wait, timeout_s, form)
 
 
@@ -197,9 +197,9 @@ def _views(client: Client) -> Iterable[View]:
 
 
 def full_key(client: Client, text: str) -> str:
-    """`workload/web` for `web`, where one key alone has that name; Failure where none has, or two."""
+    """Expand `web` to `workload/web`. Raises Failure if the name is unknown or ambiguous."""
     if "/" in text:
-        return whole_key(text)
+        return validate_key(text)
     found = key_named(_views(client), text)
     if not found:
         raise Failure(f"no group or workload is named {text}; list them with `skep status`")
@@ -207,15 +207,15 @@ def full_key(client: Client, text: str) -> str:
 
 
 def key_named(views: Iterable[View], name: str) -> str:
-    """The key that has this name, empty where none has. Failure: two have."""
+    """The key with this name, or an empty string. Raises Failure if the name is ambiguous."""
     found = [str(view["key"]) for view in views if view["name"] == name]
     if len(found) > 1:
         raise Failure(f"{name} is ambiguous: use {' or '.join(found)}")
     return found[0] if found else ""
 
 
-def whole_key(text: str) -> str:
-    """A key that was written whole; Failure: it is none."""
+def validate_key(text: str) -> str:
+    """Return a valid KIND/NAME unchanged, or raise Failure."""
     kind, _, name = text.partition("/")
     if kind not in {"group", "workload"} or not name:
         raise Failure(f"{text} is not a valid key: use group/ID or workload/NAME")
@@ -223,7 +223,7 @@ def whole_key(text: str) -> str:
 
 
 def path_of(kind: str, name: str) -> str:
-    """Where the API has it. Failure: the name is empty, as that of a variable that is not set."""
+    """The object's API path. Rejects an empty name, which usually comes from an unset shell variable."""
     if not name:
         raise Failure(f"the name of the {kind} is empty")
     return f"/v1/{kind}s/{quoted(name)}"

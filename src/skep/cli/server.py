@@ -1,4 +1,4 @@
-"""Serve, config check, down, systemd-unit."""
+"""Commands that take the server's settings: `serve`, `config check`, `systemd-unit` and `down`."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from skep.cli.client import Client, socket_path
 from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
 from skep.discovery import SYSTEM_STATE_DIR
 
-# --- `serve`: the one command that is the server. Its flags are the table in skep.settings, read when they are needed.
+# --- serve
 
 Flag = str | tuple[str, ...] | None
-"""What a flag of the settings is given as: None or empty when it is not."""
+"""The value of a settings flag. None or empty if it was not passed."""
 
 
 def flags() -> list[click.Parameter]:
-    """A flag for each setting; each may also stand in the environment or in the file."""
-    from skep.settings import SETTINGS  # noqa: PLC0415 - only those who serve need them
+    """One Click option for each setting."""
+    from skep.settings import SETTINGS  # noqa: PLC0415 - slow to import
 
     return [
         click.Option([row.flag, row.name], help=_help(row), metavar=_metavar(row), multiple=row.repeated)
@@ -54,25 +54,25 @@ def serve(**flags: Flag) -> None:
       skep serve
       skep serve --state-dir /srv/skep
     """
-    from skep.daemon import serve as run  # noqa: PLC0415 - a second of imports that no client needs
+    from skep.daemon import serve as run  # noqa: PLC0415 - slow to import
 
     with ServerErrors():
         run(settings_of(flags))
 
 
 def settings_of(flags: Mapping[str, Flag]) -> Any:
-    """The Settings that these flags, this environment and the file make."""
+    """Load the Settings from the flags, the environment and the file."""
     from skep.settings import load  # noqa: PLC0415
 
     return load(given(flags), os.environ)
 
 
 def given(flags: Mapping[str, Flag]) -> dict[str, Any]:
-    """Only those flags that were given."""
+    """The flags that were passed."""
     return {name: value for name, value in flags.items() if value is not None and value != ()}
 
 
-# --- `config check`: whether the settings and the specs would be taken, before anybody takes them.
+# --- config check
 
 DEFAULT = "default"
 
@@ -90,7 +90,7 @@ def check(names: tuple[str, ...], form: str, **flags: Flag) -> None:
       skep config check -f groups/ -f web.json
     """
     faults: list[str] = []
-    settings = _tried(lambda: settings_of(flags), faults)
+    settings = _collect_errors(lambda: settings_of(flags), faults)
     keys, asked = _checked_specs(names, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
         raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
@@ -105,8 +105,8 @@ def check(names: tuple[str, ...], form: str, **flags: Flag) -> None:
     )
 
 
-def _tried(act: Callable[[], Any], faults: list[str]) -> Any:
-    """What `act` gives; None where it tells faults, which are added."""
+def _collect_errors(act: Callable[[], Any], faults: list[str]) -> Any:
+    """Return the result of `act`. If it fails, add its errors to `faults` and return None."""
     try:
         return act()
     except Exception as error:
@@ -118,11 +118,11 @@ def _tried(act: Callable[[], Any], faults: list[str]) -> Any:
 
 
 def _checked_specs(names: tuple[str, ...], socket: str, faults: list[str]) -> tuple[list[str], bool]:
-    """The keys that the files hold, and whether a server was asked. It finds again what is wrong in the files alone."""
+    """Validate locally, then on the server if one runs. Return the keys and whether a server was asked."""
     if not names:
         return [], False
-    files = _tried(lambda: read_files(names), faults)
-    keys = _tried(lambda: _parsed(files), faults) if files is not None else None
+    files = _collect_errors(lambda: read_files(names), faults)
+    keys = _collect_errors(lambda: _parsed(files), faults) if files is not None else None
     if keys is None:
         return [], False
     try:
@@ -144,7 +144,7 @@ def _parsed(files: list[dict[str, str]]) -> list[str]:
 
 
 def _origins(settings: Any, flags: Mapping[str, Flag]) -> list[tuple[str, str, str]]:
-    """Name, value and where it comes from, for every setting."""
+    """Name, value and source of every setting."""
     from skep.settings import SETTINGS  # noqa: PLC0415
 
     flagged, filed = given(flags), _in_file(str(settings.config))
@@ -154,7 +154,7 @@ def _origins(settings: Any, flags: Mapping[str, Flag]) -> list[tuple[str, str, s
         in_file = bool(value) and "clusters" in filed if row.repeated else row.name in filed
         places = ((row.name in flagged, row.flag), (os.environ.get(row.env), row.env), (in_file, str(settings.config)))
         found = [place for is_given, place in places if is_given] or [DEFAULT]
-        # What may be repeated is gathered from all places; of the others, the first one wins.
+        # Repeatable settings merge all sources. For other settings, the first source wins.
         rows.append((row.name, _shown(value), ", ".join(found) if row.repeated else found[0]))
     return rows
 
@@ -178,7 +178,7 @@ def _lines(rows: list[tuple[str, str, str]], keys: list[str], asked: bool) -> li
     return [*lines, "", f"The specs are valid{by}: {', '.join(keys)}."]
 
 
-# --- `systemd-unit`: what makes skep start with its host.
+# --- systemd-unit
 
 UNIT = """\
 # Written by `skep systemd-unit`.
@@ -201,11 +201,11 @@ TimeoutStopSec=20
 WantedBy={target}
 """
 
-CHOOSES_ENGINE = ("DOCKER_HOST", "DOCKER_CONTEXT")
-"""As docker's client does; --engine goes before both."""
+ENGINE_VARIABLES = ("DOCKER_HOST", "DOCKER_CONTEXT")
+"""Docker's variables that select an engine. --engine overrides both."""
 
-OF_OTHERS = ("DOCKER_CONFIG", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH", "INFRAKIT_PLUGINS_DIR")
-"""Variables of docker and InfraKit that `serve` reads too, and has no flags for."""
+FLAGLESS_VARIABLES = ("DOCKER_CONFIG", "DOCKER_TLS_VERIFY", "DOCKER_TLS", "DOCKER_CERT_PATH", "INFRAKIT_PLUGINS_DIR")
+"""Docker and InfraKit variables that `serve` reads but has no flags for."""
 
 
 def systemd_unit(**flags: Flag) -> None:
@@ -220,7 +220,7 @@ def systemd_unit(**flags: Flag) -> None:
       systemctl daemon-reload && systemctl enable --now skep
       skep systemd-unit --cluster edge=ssh://root@edge-1,ssh://root@edge-2
     """
-    from skep.settings import SETTINGS  # noqa: PLC0415 - only those who serve need them
+    from skep.settings import SETTINGS  # noqa: PLC0415 - slow to import
 
     with ServerErrors():
         settings = settings_of(flags)
@@ -229,10 +229,10 @@ def systemd_unit(**flags: Flag) -> None:
     for setting in SETTINGS:
         value = values.get(setting.name, ())
         for one in value if isinstance(value, tuple) else (value,):
-            words += [setting.flag, _from_anywhere(one, setting.unit)]
+            words += [setting.flag, _absolute(one, setting.unit)]
     own = {row.env: row.flag for row in SETTINGS if row.name not in values}
-    instead = own | ({} if settings.engine else dict.fromkeys(CHOOSES_ENGINE, "--engine"))
-    instead |= {name: f"the line Environment={name}=…" for name in OF_OTHERS}
+    instead = own | ({} if settings.engine else dict.fromkeys(ENGINE_VARIABLES, "--engine"))
+    instead |= {name: f"the line Environment={name}=…" for name in FLAGLESS_VARIABLES}
     for name, remedy in instead.items():
         if os.environ.get(name):
             sys.stderr.write(f"skep: {name} is set here but is not copied to the unit; add {remedy}\n")
@@ -240,8 +240,8 @@ def systemd_unit(**flags: Flag) -> None:
     say(*UNIT.format(command=" ".join(map(quoted, words)), target=target).splitlines())
 
 
-def _from_anywhere(word: str, unit: str) -> str:
-    """With whole paths: systemd runs it in another folder, and expands no ~."""
+def _absolute(word: str, unit: str) -> str:
+    """Make paths absolute: systemd uses another working directory and does not expand `~`."""
     before, _, path = ("", "", word) if unit == "path" else word.partition("=")
     if not path or unit not in {"path", "NAME=FOLDER"}:
         return word
@@ -255,7 +255,7 @@ def quoted(word: str) -> str:
     return f'"{plain}"' if plain != word or not word or any(one.isspace() or one == "'" for one in word) else plain
 
 
-# --- `down`: everything of this controller, taken back without a server.
+# --- down
 
 
 def down(form: str, **flags: Flag) -> None:
@@ -269,7 +269,7 @@ def down(form: str, **flags: Flag) -> None:
     Example:
       skep down
     """
-    from skep.daemon import tear_down  # noqa: PLC0415 - a second of imports that no client needs
+    from skep.daemon import tear_down  # noqa: PLC0415 - slow to import
 
     with ServerErrors():
         removed = tear_down(settings_of(flags))

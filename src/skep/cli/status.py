@@ -1,4 +1,4 @@
-"""Status, events, logs, cluster."""
+"""The commands `status`, `events`, `logs`, `cluster`, `recover`, `version` and `image`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from skep.cli.tables import View
 
 
-# --- `cluster` and `recover`: where workloads run, and how a Swarm goes on that has lost most of its managers.
+# --- cluster, recover
 
 
 def cluster_ls(client: Client, form: str) -> None:
@@ -52,7 +52,7 @@ def cluster_describe(client: Client, name: str, form: str) -> None:
 
 
 RECOVER_S = 120.0
-"""Managers without a leader hold questions for up to 20 s, and the one that the Swarm goes on from ends its tasks."""
+"""Managers without a leader block requests for up to 20 s, and the surviving manager must stop its tasks."""
 
 
 def recover(client: Client, name: str, manager: str, confirmed: bool, why: str, form: str) -> None:
@@ -91,7 +91,7 @@ def _recovery(view: View) -> list[str]:
 
 
 JOIN_BY_HAND = "other managers have to join again: docker swarm leave --force, then docker swarm join"
-"""No group of skep's makes managers of a Swarm of the settings."""
+"""For a Swarm from the settings, which has no group that creates managers."""
 
 
 def clusters(views: list[View]) -> Table:
@@ -110,7 +110,7 @@ def clusters(views: list[View]) -> Table:
 
 
 def state_of(view: View) -> str:
-    """The word of all its engines; of several words the worst, behind how many there are of it."""
+    """The worst state among the engines, with a count if their states differ."""
     if view["partitioned"]:
         return "partitioned"
     found = [engine["state"] for engine in view["engines"]]
@@ -154,10 +154,10 @@ def engines(view: View) -> Table:
     return Table(("ENGINE", "ENDPOINT", "KIND", "HOSTNAME", "VERSION", "API", "SYSTEM", "STATE", "DETAIL"), rows)
 
 
-# --- `events` and `logs`: what was decided and done.
+# --- events, logs
 
 LISTEN_S = 25.0
-"""How long the server holds one question open; then it is asked again."""
+"""Duration of one long poll."""
 
 
 def events(client: Client, follow: bool, since: tuple[int, float], form: str) -> None:
@@ -205,8 +205,8 @@ def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, 
 
 
 def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
-    """Print each as it happens, until somebody ends it."""
-    for found in _coming(client, key, since):
+    """Print events as they happen, until interrupted."""
+    for found in _poll_events(client, key, since):
         if form == "json":
             from json import dumps  # noqa: PLC0415
 
@@ -219,7 +219,7 @@ def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> No
         flush()
 
 
-def _coming(client: Client, key: str, since: tuple[int, float]) -> Iterator[dict[str, Any]]:
+def _poll_events(client: Client, key: str, since: tuple[int, float]) -> Iterator[dict[str, Any]]:
     number, ago_s = since
     earliest_s = time.time() - ago_s if ago_s else 0.0
     wait_s = 0.0
@@ -236,11 +236,11 @@ def _query(key: str, number: int) -> str:
 
 
 def _line(found: dict[str, Any]) -> str:
-    """A stream has no widths to wait for: fixed ones."""
+    """Use fixed column widths, because later events are not known yet."""
     return f"{moment(found['atSeconds'])}  {found['key']:<24}  {found['reason']:<12}  {plain(found['message'])}"
 
 
-# --- `status`, `version` and `image`.
+# --- status, version, image
 
 IMAGE_S = 900.0
 """A node image is built in seconds from the host's own engine; a pull over a slow line takes minutes."""

@@ -1,4 +1,4 @@
-"""Columns and states."""
+"""Turns API views into tables and one-word states. Column names and order are stable (docs/cli.md)."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     Column = tuple[str, Callable[[View], str]]
 
 
-# --- A key's state in a word: made from its view, for tables and for --wait.
+# --- States
 
 TROUBLES = (
     ("RollRefused", True, "Refused"),
@@ -28,13 +28,13 @@ TROUBLES = (
     ("Unplaceable", True, "Waiting"),
     ("Waiting", True, "Waiting"),
 )
-"""Condition, the status that means trouble, and the word for it: the worst first."""
+"""Condition type, the status that means trouble, and the resulting state. Worst first."""
 
-TOLD_BY_MESSAGE = ("CrashLooping", "Waiting")
-"""Of these the condition's reason says nothing that the word or the message does not; nor where it is the word."""
+WITHOUT_REASON = ("CrashLooping", "Waiting")
+"""States whose reason adds nothing to the message."""
 
 FINAL = ("Refused", "Failed", "Paused")
-"""No time heals these: only people do (semantics.md W46, W54)."""
+"""States that last until a user acts (semantics.md W46, W54)."""
 
 
 ADVICE = {
@@ -49,14 +49,14 @@ ADVICE = {
     "CrashLooping": "Run `docker logs` for an exited container on its engine, and `skep logs {kind}/{name}`.",
     "Failing": "Fix the problem named above. To skip the back-off, run `skep {kind} retry {name}`.",
 }
-"""What a user may do about it, by the word of a state."""
+"""The suggested action for each state. Placeholders are fields of the view."""
 
 AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. To try again, use `resume` or `retry`."
-"""Of a pause that skep made of a roll that failed."""
+"""Advice for a failed rollout that skep paused."""
 
 
 class State:
-    """`word` is one of a closed list; `detail` says why, and of what is as wanted only whether it was gone back to."""
+    """A state from a fixed list, and its explanation. Ready has a detail only after an automatic rollback."""
 
     __slots__ = ("detail", "word")
 
@@ -69,37 +69,37 @@ class State:
 
 
 def state_of(view: View) -> State:
-    """Ready only when the controller has acted on the newest generation and all is as wanted (W50, W51)."""
+    """An object is Ready only once it has converged on its newest generation (W50, W51)."""
     if view["observedGeneration"] < view["generation"]:
         failures = (c["message"] for c in view["conditions"] if c["reason"] in ("LookFailed", "SpecUnreadable"))
         detail = next(failures, f"generation {view['generation']} is not reconciled yet")
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
-        return State("Ready", _went_back(view))
+        return State("Ready", _rollback_detail(view))
     found = {condition["type"]: condition for condition in view["conditions"]}
     for kind, status, word in TROUBLES:
         condition = found.get(kind)
         if condition is not None and condition["status"] is status:
             if condition["reason"] == "Paused":
                 if not view["paused"]:
-                    continue  # it was resumed, and nobody has looked at it since
+                    continue  # resumed, but not reconciled yet
                 return State("Paused", plain(condition["message"]))
             if condition["reason"] == "RevisionFailed":  # avoids "Failed: RevisionFailed: this release failed"
                 return State(word, f"{_words('', condition['message'])} [RevisionFailed]")
-            reason = "" if word in {*TOLD_BY_MESSAGE, condition["reason"]} else condition["reason"]
+            reason = "" if word in {*WITHOUT_REASON, condition["reason"]} else condition["reason"]
             return State(word, _words(reason, condition["message"]))
     return State("Removing" if view["removed"] else "Progressing", _activity(view, found.get("Progressing")))
 
 
 def advice(view: View) -> str:
-    """What a user may do about the state of a key; empty where there is nothing to be done."""
+    """The suggested action for the object's state, or an empty string."""
     word = state_of(view).word
     text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
     return text.format_map(view)
 
 
-def _went_back(view: View) -> str:
-    """What was asked for last and is not what runs, for skep went back from it (W47); empty where it is."""
+def _rollback_detail(view: View) -> str:
+    """Describe an automatic rollback of the last change, if there was one (W47)."""
     told = (c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"])
     return plain(next((f"rolled back: {message}" for message in told), ""))
 
@@ -115,10 +115,10 @@ def _words(reason: str, message: str) -> str:
     return ": ".join(text for text in (reason, localised(plain(message))) if text)
 
 
-# --- Which columns each thing is shown in. Their names and order are stable: docs/cli.md lists them.
+# --- Columns
 
-OLD_S = 3.0
-"""Who asks is given a look of the last second: one that is older could not be renewed, for somebody is silent."""
+STALE_S = 3.0
+"""Requests refresh observations older than a second. Beyond this age, an engine or plugin is not responding."""
 
 LEADER = "leader"
 """The detail of the manager that leads its Swarm."""
@@ -132,7 +132,7 @@ READY: Column = ("READY", lambda view: f"{view['ready']}/{view['desired']}")
 OUTDATED: Column = ("OUTDATED", lambda view: str(view["outdated"]))
 GENERATION: Column = ("GENERATION", lambda view: f"{view['observedGeneration']}/{view['generation']}")
 STATE: Column = ("STATE", lambda view: state_of(view).word)
-DETAIL: Column = ("DETAIL", lambda view: _seen(view, state_of(view).detail))
+DETAIL: Column = ("DETAIL", lambda view: _with_age(view, state_of(view).detail))
 
 STATUS = (NAME, KIND, CLUSTER, READY, STATE, DETAIL)
 GROUPS = (NAME, ROLE, CLUSTER, READY, OUTDATED, STATE, DETAIL)
@@ -141,9 +141,9 @@ WIDE = (NAME, KIND, ROLE, IMAGE, CLUSTER, READY, OUTDATED, GENERATION, STATE, DE
 BY_KIND = {"group": GROUPS, "workload": WORKLOADS}
 
 
-def _seen(view: View, detail: str) -> str:
-    """The detail, with the age of a look that is old."""
-    if view["observedAgeSeconds"] <= OLD_S:
+def _with_age(view: View, detail: str) -> str:
+    """Append the age of a stale observation."""
+    if view["observedAgeSeconds"] <= STALE_S:
         return detail
     told = f"last seen {age(view['observedAgeSeconds'])} ago"
     return f"{detail} ({told})" if detail else told
@@ -155,8 +155,7 @@ def keys(views: Sequence[View], columns: Sequence[Column]) -> Table:
 
 
 def members(views: Sequence[View]) -> Table:
-    """A line for each member that a listing has: each machine. Those of a workload are told when it is asked for alone,
-    for then its cluster is asked; RUNNING counts a machine as one of one."""
+    """A line for each machine. Listings omit the members of workloads, which need a query to their cluster."""
     columns = ("MEMBER", "OF", "SLOT", "NODE", "ADDRESS", "LIFE", "HEALTH", "RUNNING", "AGE", "DETAIL")
     rows = [
         (
@@ -178,7 +177,7 @@ def members(views: Sequence[View]) -> Table:
 
 
 def replicas(view: View) -> Table:
-    """A line for each member, also for those that are missing: how it is, what comes next, what went wrong last."""
+    """A line for each member, including missing ones, with its state, next action and last error."""
     columns = ("SLOT", "MEMBER", "NODE", "ADDRESS", "STATE", "RESTARTS", "AGE", "NEXT", "ERROR")
     rows = tuple(
         (
@@ -198,12 +197,12 @@ def replicas(view: View) -> Table:
 
 
 def _trouble(member: View) -> str:
-    """Its detail, unless that tells of something good."""
+    """The member's detail, if it describes a problem."""
     return "" if member["detail"] == LEADER or member["life"] == "completed" else str(member["detail"])
 
 
 def _condition(member: View, kind: str) -> str:
-    """How it is in a word, and what else is to be known of it in brackets."""
+    """The member's state, with qualifiers in parentheses."""
     word, more = member["life"], []
     if word == "running" and member["health"] == "unhealthy":
         word = "unhealthy"
@@ -215,16 +214,16 @@ def _condition(member: View, kind: str) -> str:
     return f"{word} ({', '.join(more)})" if more else word
 
 
-def _is_told(text: str, view: View) -> bool:
-    """Whether a condition says the same, but for when it is tried again."""
+def _is_in_conditions(text: str, view: View) -> bool:
+    """Whether a condition's message already contains the text."""
     bare = text.removeprefix("waiting: ").removeprefix("waits: ")
     return any(bare in one["message"] for one in view["conditions"])
 
 
 def _next(member: View, view: View) -> str:
-    """What is done with it now, and what comes next. What all of them wait for stands in a condition above them."""
+    """The member's current and next action. A reason that a condition already shows is not repeated."""
     coming = member["next"]
-    if coming.startswith("waits: ") and _is_told(coming, view):
+    if coming.startswith("waits: ") and _is_in_conditions(coming, view):
         coming = "waiting (see conditions)"
     if coming and member["nextInSeconds"] >= 0:
         coming += f" {soon(member['nextInSeconds'], member['nextAtSeconds'])}"
@@ -232,7 +231,7 @@ def _next(member: View, view: View) -> str:
 
 
 def conditions(view: View) -> Table:
-    """A line for each statement about a key."""
+    """A line for each condition."""
     rows = tuple(
         (one["type"], str(one["status"]), one["reason"], moment(one["sinceSeconds"]), localised(one["message"]))
         for one in view["conditions"]
@@ -241,7 +240,7 @@ def conditions(view: View) -> Table:
 
 
 def facts(view: View) -> list[str]:
-    """What `describe` begins with: a name and a value on each line."""
+    """The name-value lines at the top of `describe`."""
     state = state_of(view)
     pairs = (
         ("Name", view["name"]),
@@ -256,13 +255,13 @@ def facts(view: View) -> list[str]:
         ("Paused", view["paused"]),
         ("To do", advice(view)),
         *(("Doing", one) for one in view["doing"]),
-        *(("Waiting", one.removeprefix("waiting: ")) for one in view["waiting"] if not _is_told(one, view)),
+        *(("Waiting", one.removeprefix("waiting: ")) for one in view["waiting"] if not _is_in_conditions(one, view)),
     )
     return [f"{name + ':':<12}{plain(value)}" for name, value in pairs if value]
 
 
 def changes(found: Iterable[Mapping[str, Any]]) -> Table:
-    """What became of each key's spec."""
+    """A line for each spec, with its change and generation."""
     rows = tuple((one["key"], one["change"], str(one["generation"])) for one in found)
     return Table(("KEY", "CHANGE", "GENERATION"), rows)
 
@@ -278,7 +277,7 @@ def plans(found: Iterable[Mapping[str, Any]]) -> Table:
 
 
 def history(revisions: Iterable[Mapping[str, Any]]) -> Table:
-    """A line for each revision, with what it changed where that is known."""
+    """A line for each revision, with its changes if known."""
     rows = tuple(
         (
             str(one["generation"]),

@@ -1,4 +1,7 @@
-"""--wait and its progress."""
+"""`skep wait` and `--wait`: polls until objects are ready or deleted (semantics.md W50, W54).
+
+Progress goes to stderr: a live table on a terminal, otherwise one line per change.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from skep.blocking_http import quoted, read_json
 from skep.cli.client import Client
 from skep.cli.output import BrokenOff, Failure, NoServer, Refusal, Table, age, moment, plain
-from skep.cli.resources import key_named, whole_key
+from skep.cli.resources import key_named, validate_key
 from skep.cli.tables import state_of
 
 if TYPE_CHECKING:
@@ -24,12 +27,12 @@ if TYPE_CHECKING:
     Revision = Mapping[str, Any]
 
 
-# --- What `--wait` shows on stderr: a live table on a terminal, else a line for each change.
+# --- Progress display
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One key on its way."""
+    """The progress of one object."""
 
     key: str
     ready: str
@@ -44,11 +47,11 @@ class Line:
 
 
 class Progress(Protocol):
-    """Where the wait shows how far things are."""
+    """A progress display."""
 
     def show(self, lines: Sequence[Line]) -> None: ...
     def say(self, text: str) -> None:
-        """Something that concerns no key; repeated, it is said once."""
+        """Show a general message. Repeats are suppressed."""
 
 
 class PlainProgress:
@@ -73,7 +76,7 @@ class PlainProgress:
 
 
 class LiveProgress:
-    """A table that is drawn anew in place; `draw` takes its text."""
+    """A table that `draw` redraws in place."""
 
     def __init__(self, draw: Callable[[str], None]) -> None:
         self._began_s = time.monotonic()
@@ -90,7 +93,7 @@ class LiveProgress:
 
 @contextmanager
 def open_progress() -> Iterator[Progress]:
-    """The way of showing that standard error is good for."""
+    """Choose the display that suits stderr."""
     if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield PlainProgress()
         return
@@ -102,7 +105,7 @@ def open_progress() -> Iterator[Progress]:
         yield LiveProgress(lambda text: live.update(Text(text, no_wrap=True, overflow="ellipsis"), refresh=True))
 
 
-# --- Whether another change took the place of what a command waits for, and whose it was.
+# --- Competing changes
 
 
 class Rivals:
@@ -113,30 +116,30 @@ class Rivals:
         self._known: dict[str, tuple[int, str]] = {}
 
     def of(self, view: View, generation: int, *, count: bool, gone: bool) -> str:
-        """As `rival`; nothing while no server answers."""
+        """Call `rival` with the object's history. Empty while the server is unreachable."""
         key, newest = view["key"], view["generation"]
         if newest <= generation:
             return ""
         if self._known.get(key, (0, ""))[0] != newest:
             try:
                 history = self._client.get(f"/v1/{view['kind']}s/{quoted(view['name'])}/history")
-            except (Refusal, NoServer, BrokenOff):  # gone by now, or the server is: the next look tells
+            except (Refusal, NoServer, BrokenOff):  # the object or the server is gone; the next poll shows which
                 return ""
             self._known[key] = newest, rival(history, generation, count=count, gone=gone)
         return self._known[key][1]
 
 
 def rival(history: Sequence[Revision], generation: int, *, count: bool = False, gone: bool = False) -> str:
-    """Which newer generation took the place of this one, who made it, when and why; empty where none did.
+    """Describe the revision that superseded `generation`, or return an empty string.
 
-    history: newest first. count: only the number of members was asked for. gone: the key was to be removed. The same
-    spec once more replaces nothing. Another count replaces an apply, but for a release that left the count alone and
-    still has replicas. A rollback by skep itself is reported elsewhere.
+    history: newest first. count: the command only scaled. gone: the command deleted the object. An identical spec
+    supersedes nothing. A new count supersedes an apply, unless that apply kept the count and the new count is above
+    zero. Automatic rollbacks are reported elsewhere.
     """
     newer = [revision for revision in history if revision["generation"] > generation]
     if not newer or newer[0]["automatic"]:
         return ""
-    # Of a generation that is not kept, the one before it has the template (semantics.md W48).
+    # If the generation was pruned, the previous revision has the same template (semantics.md W48).
     own = next((revision for revision in history if revision["generation"] <= generation), None)
     if own is not None and not gone and _result(newer[0], False) == _result(own, False):
         count = count or not _is_release(history, own) or not any(_asked(newer[0], True).values())
@@ -150,7 +153,7 @@ def rival(history: Sequence[Revision], generation: int, *, count: bool = False, 
 
 
 def _is_release(history: Sequence[Revision], own: Revision) -> bool:
-    """Whether the revision kept the count of the one before it. Assumed where that one is forgotten."""
+    """Whether the revision kept the previous count. Assumed true if the previous revision was pruned."""
     before = next((revision for revision in history if revision["generation"] < own["generation"]), None)
     return bool(own["generation"] > 1) if before is None else _result(before, True) == _result(own, True)
 
@@ -160,31 +163,33 @@ def _result(revision: Revision, count: bool) -> tuple[bool, object]:
 
 
 def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
-    """The number of members that it asks for, or all else of it."""
+    """The revision's count fields if `count`, otherwise the rest of its spec."""
     spec = read_json(revision["spec"].encode())
     place = spec if "Name" in spec else spec["Properties"]["Allocation"]
     counts = {name: place.pop(name) for name in ("Count", "Size", "LogicalIDs") if name in place}
     return counts if count else spec
 
 
-# --- `--wait`: poll until every named key is as wanted, or gone (semantics.md W50, W54).
+# --- Polling
 
 POLL_S = 0.3
-"""Quick enough to seem live; what was not looked at for a second is looked at."""
+"""Short enough to look live. Each poll refreshes observations older than a second."""
 
 OUTAGE_S_MAX = 10.0
-"""A server that restarts is back by then; after that, waiting on tells nobody anything."""
+"""Time allowed for a server restart."""
 
 
-BRIEF = "checking that it stays up"
-"""As wanted, but what can't run at all is that, too, between its start and its end (W54)."""
+NOT_YET_STABLE = "checking that it stays up"
+"""A crashing container also looks ready between its start and its exit (W54)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Goal:
-    """What `key` shall become: converged at `generation` or later, or gone. `count`: nothing but how many there are was
-    changed, which a pause is not in the way of (W49). `own`: it was asked for by this command, and fails where another
-    change takes its place."""
+    """The target for `key`: converged at `generation` or later, or gone.
+
+    count: only the count changed, which also works while paused (W49). own: this command made the change, so the goal
+    fails if another change supersedes it.
+    """
 
     key: str
     generation: int
@@ -193,17 +198,17 @@ class Goal:
     own: bool = False
 
 
-GOING = frozenset({"removed", "freed"})
-"""Changes after which a key is there no more."""
+DELETIONS = frozenset({"removed", "freed"})
+"""Changes after which the object no longer exists."""
 
 
 def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Goal, ...]:
-    """A goal for each change that the server reported. `count`: nothing else was asked for."""
-    return tuple(Goal(one["key"], one["generation"], one["change"] in GOING, count, own=True) for one in changes)
+    """A goal for each change that the server reported. `count` marks a pure scaling."""
+    return tuple(Goal(one["key"], one["generation"], one["change"] in DELETIONS, count, own=True) for one in changes)
 
 
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
-    """Return once all goals are met; Failure says what went wrong with which, and why."""
+    """Return once all goals are met. Raises Failure if a goal fails or the time runs out."""
     began_s, rivals = time.monotonic(), Rivals(client)
     deadline_s = began_s + timeout_s
     with open_progress() as progress:
@@ -211,7 +216,7 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
             views = _read(client, deadline_s, progress)
             waited_s = time.monotonic() - began_s if timeout_s else math.inf
             lines = [
-                _contested(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
+                _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
                 for goal in wanted
             ]
             progress.show(lines)
@@ -225,8 +230,8 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
             time.sleep(POLL_S)
 
 
-def _contested(goal: Goal, view: View | None, rivals: Rivals) -> Line | None:
-    """The end of a goal that somebody else's change took the place of."""
+def _superseded(goal: Goal, view: View | None, rivals: Rivals) -> Line | None:
+    """A failed line if another change superseded the goal, otherwise None."""
     if not goal.own or view is None:
         return None
     told = rivals.of(view, goal.generation, count=goal.count, gone=goal.gone)
@@ -234,32 +239,32 @@ def _contested(goal: Goal, view: View | None, rivals: Rivals) -> Line | None:
 
 
 def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
-    """How far `goal` is, as a line of progress; a key that is not there has been removed.
+    """The progress towards `goal`. A missing view means that the object was deleted.
 
-    A look from before the last `waited_s` ends no wait: what happened just before the command may not be in it.
+    An observation older than `waited_s` cannot complete the goal: it may miss events from just before the command.
     """
     if view is None:
         return Line(goal.key, "-", "Gone" if goal.gone else "Removed", "", done=goal.gone, failed=not goal.gone)
-    state, undone = state_of(view), _undone(goal, view)
+    state, undone = state_of(view), _rollback_reason(goal, view)
     if undone and not goal.gone:
         return Line(goal.key, f"{view['ready']}/{view['desired']}", "RolledBack", undone, failed=True)
     as_paused = state.word == "Paused" and goal.count
     done = (state.word == "Ready" or (as_paused and _is_counted(view))) and view["generation"] >= goal.generation
     done, ready = done and not goal.gone, f"{view['ready']}/{view['desired']}"
     if done and view["unprovenSeconds"]:
-        return Line(goal.key, ready, state.word, BRIEF)
+        return Line(goal.key, ready, state.word, NOT_YET_STABLE)
     done = done and view["observedAgeSeconds"] <= waited_s
     failed = state.final and not (goal.gone or as_paused)
     return Line(goal.key, ready, state.word, state.detail, done=done, failed=failed)
 
 
 def _is_counted(view: View) -> bool:
-    """Whether as many serve as were asked for, whatever template they follow, and nothing is under way."""
+    """Whether the desired number of members is ready, on any template, with no action in progress."""
     return bool(view["ready"] == view["desired"] >= view["current"]) and not view["doing"]
 
 
-def _undone(goal: Goal, view: View) -> str:
-    """Why what was waited for was undone by a newer generation of skep's own (W47); that one may be Ready by now."""
+def _rollback_reason(goal: Goal, view: View) -> str:
+    """The reason why skep rolled the awaited change back, if it did. The object may be Ready again (W47)."""
     if not goal.generation < view["generation"] <= view["observedGeneration"]:
         return ""
     told = (c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"])
@@ -267,7 +272,7 @@ def _undone(goal: Goal, view: View) -> str:
 
 
 def _read(client: Client, deadline_s: float, progress: Progress) -> dict[str, View]:
-    """All keys now; a server that went away is waited for, a little."""
+    """Fetch all views. Retries briefly while the server is unreachable."""
     give_up_s = min(deadline_s, time.monotonic() + OUTAGE_S_MAX)
     while True:
         try:
@@ -280,7 +285,7 @@ def _read(client: Client, deadline_s: float, progress: Progress) -> dict[str, Vi
 
 
 def first_views(client: Client, timeout_s: float) -> dict[str, View]:
-    """All keys, to begin with: a server that starts or restarts just now is waited for as later."""
+    """Fetch the initial views. Waits briefly for a server that is starting."""
     try:
         return views_of(client)
     except (NoServer, BrokenOff):
@@ -289,7 +294,7 @@ def first_views(client: Client, timeout_s: float) -> dict[str, View]:
 
 
 def views_of(client: Client) -> dict[str, View]:
-    """All keys, as they are now."""
+    """Fresh views of all objects, by key."""
     status = client.get("/v1/status?fresh=true")
     return {view["key"]: view for view in (*status["groups"], *status["workloads"])}
 
@@ -300,7 +305,7 @@ def _failure(line: Line) -> str:
     return f"{line.key} failed: {line.text}"
 
 
-# --- `wait`: until what is named is as wanted, whoever changed it.
+# --- The wait command
 
 
 def wait(client: Client, keys: tuple[str, ...], gone: bool, timeout_s: float) -> None:
@@ -319,7 +324,9 @@ def wait(client: Client, keys: tuple[str, ...], gone: bool, timeout_s: float) ->
 
 
 def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list[Goal]:
-    named = list(dict.fromkeys(whole_key(key) if "/" in key else key_named(views.values(), key) or key for key in keys))
+    named = list(
+        dict.fromkeys(validate_key(key) if "/" in key else key_named(views.values(), key) or key for key in keys)
+    )
     if gone:
         return [Goal(key, 0, gone=True) for key in named]
     missing = [key for key in named if key not in views]

@@ -1,4 +1,4 @@
-"""Flags, environment, file and defaults to one frozen `Settings`. Standard library only: the CLI imports it."""
+"""The server's settings. Uses no third-party packages, because the command line imports it."""
 
 from skep.settings.load import load
 from skep.settings.table import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, documentation

@@ -1,4 +1,4 @@
-"""Flags, environment and file to Settings."""
+"""Merges flags, environment variables and the settings file into validated Settings."""
 
 import os
 import re
@@ -16,29 +16,27 @@ from skep.settings.table import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, 
 from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, without_password
 from skep.specs.short_forms import duplicates, name_fault
 
-# --- A value as somebody gave it, and where.
-
 
 @dataclass(frozen=True, slots=True)
 class Given:
-    """One value as it was given, and where: a flag, a variable or a key of the file."""
+    """A raw value and its source: a flag, a variable or a key in the file."""
 
     value: object
     place: str
     file: str = ""
 
     def fault(self, message: str) -> Fault:
-        """What is wrong with it, with its place."""
+        """An error that names this value's source."""
         return Fault(message, self.place, self.file)
 
 
 def fault_at(given: Mapping[str, Given], name: str, message: str) -> Fault:
-    """What is wrong with a setting, with the place where it was given, if it was."""
+    """An error that names the setting's source, or the setting itself if it has its default."""
     one = given.get(name)
     return Fault(message, one.place if one else name, one.file if one else "")
 
 
-# --- The clusters that flags, environment and file name: the strongest of them wins for each name.
+# --- Clusters
 
 T = TypeVar("T")
 
@@ -49,7 +47,7 @@ _KEYS: Final = ("endpoints", "cert_path", *_FILE_KEYS)
 
 @dataclass(frozen=True, slots=True)
 class ClusterSources:
-    """What was given. `table` is the file's; `clusters` and `tls` are words, the weaker source first."""
+    """Raw cluster settings: the file's `table`, and NAME=VALUE words with the lowest precedence first."""
 
     table: Given | None
     clusters: Sequence[Given]
@@ -58,7 +56,7 @@ class ClusterSources:
 
 @dataclass(frozen=True, slots=True)
 class Clusters:
-    """What came of it, with all that is wrong."""
+    """The parsed clusters and all errors."""
 
     clusters: tuple[StaticCluster, ...]
     tls: tuple[ClusterTls, ...]
@@ -67,14 +65,14 @@ class Clusters:
 
 @dataclass(frozen=True, slots=True)
 class _Read(Generic[T]):
-    """A value that could be read, and where it stood."""
+    """A parsed value and its source."""
 
     value: T
     given: Given
 
 
 def read_clusters(sources: ClusterSources) -> Clusters:
-    """All clusters by the order of their first mention."""
+    """Merge the clusters by name, in order of first mention."""
     faults: list[Fault] = []
     tables = _tables(sources.table, faults)
     named = _endpoints_of_tables(tables, faults) | _values_by_name(sources.clusters, "NAME=URL[,URL…]", faults)
@@ -86,15 +84,15 @@ def read_clusters(sources: ClusterSources) -> Clusters:
     }
     clusters = tuple(StaticCluster(name, one.value) for name, one in endpoints.items())
     tls = tuple(_tls(files, named, endpoints, faults))
-    faults += _quarrels(tls, files)
+    faults += _tls_conflicts(tls, files)
     return Clusters(clusters, tls, tuple(faults))
 
 
-# --- words: NAME=… ----------------------------------------------------------------------------------------------
+# --- Clusters from flags and variables
 
 
 def _values_by_name(words: Sequence[Given], form: str, faults: list[Fault]) -> dict[str, _Read[str]]:
-    """What stands behind each name. A name twice in one source is a fault, in a stronger one it replaces."""
+    """Parse NAME=VALUE words. A duplicate within one source is an error. A later source overrides."""
     found: dict[str, _Read[str]] = {}
     for given in words:
         name, _, rest = str(given.value).partition("=")
@@ -108,7 +106,7 @@ def _values_by_name(words: Sequence[Given], form: str, faults: list[Fault]) -> d
 
 
 def _checked(name: str, one: _Read[str], faults: list[Fault]) -> _Read[tuple[str, ...]] | None:
-    """The endpoints, if each can be one."""
+    """The endpoints, or None if the name or any endpoint is invalid."""
     endpoints = tuple(one.value.split(","))
     shown = tuple(map(without_password, endpoints))
     faulty = [(at, fault) for at, word in enumerate(endpoints) if (fault := endpoint_fault(word))]
@@ -120,7 +118,7 @@ def _checked(name: str, one: _Read[str], faults: list[Fault]) -> _Read[tuple[str
     return None if wrong else _Read(endpoints, one.given)
 
 
-# --- tables of the file ------------------------------------------------------------------------------------------
+# --- Clusters from the file
 
 
 def _tables(table: Given | None, faults: list[Fault]) -> dict[str, _Read[Mapping[str, object]]]:
@@ -149,7 +147,7 @@ def _unknown_cluster_key(key: str, given: Given) -> Fault:
 def _endpoints_of_tables(
     tables: Mapping[str, _Read[Mapping[str, object]]], faults: list[Fault]
 ) -> dict[str, _Read[str]]:
-    """As words have them, with commas, which stand in no URL of an engine."""
+    """Join each table's endpoints with commas, as in the flag. Engine URLs contain no commas."""
     found = {}
     for name, one in tables.items():
         endpoints = one.value.get("endpoints")
@@ -188,7 +186,7 @@ def _of_table(one: _Read[Mapping[str, object]], faults: list[Fault]) -> TlsFiles
     return _in_folder(path, given, faults)
 
 
-# --- the files ---------------------------------------------------------------------------------------------------
+# --- TLS files of clusters
 
 
 def _explicit(paths: Mapping[str, tuple[Path, Given]], at: Given, faults: list[Fault]) -> TlsFiles:
@@ -200,7 +198,7 @@ def _explicit(paths: Mapping[str, tuple[Path, Given]], at: Given, faults: list[F
 
 
 def _in_folder(folder: Path, given: Given, faults: list[Fault]) -> TlsFiles:
-    """Those that are there, as docker's client takes DOCKER_CERT_PATH."""
+    """The TLS files that exist in the folder, as with DOCKER_CERT_PATH."""
     there = [name for name in _FOLDER_FILES if _is_file(folder / name)]
     if not there:
         faults.append(given.fault(f"{folder} contains no accessible ca.pem, cert.pem or key.pem"))
@@ -211,7 +209,7 @@ def _in_folder(folder: Path, given: Given, faults: list[Fault]) -> TlsFiles:
 
 
 def _is_file(path: Path) -> bool:
-    """False also where we may not look."""
+    """Also false if permission is denied."""
     try:
         return path.is_file()
     except OSError:
@@ -224,7 +222,7 @@ def _tls(
     endpoints: Mapping[str, _Read[tuple[str, ...]]],
     faults: list[Fault],
 ) -> Iterator[ClusterTls]:
-    """The files with the endpoints that they are for. A cluster whose endpoints are wrong has its own faults."""
+    """Pair TLS files with their endpoints. Skips clusters with invalid endpoints, which are already reported."""
     for name, one in files.items():
         if name not in named:
             faults.append(one.given.fault(f"there is no cluster {name}"))
@@ -235,8 +233,8 @@ def _tls(
             yield ClusterTls(name, one.value, spoken)
 
 
-def _quarrels(tls: Sequence[ClusterTls], files: Mapping[str, _Read[TlsFiles]]) -> Iterator[Fault]:
-    """An endpoint that two clusters name has one set of files."""
+def _tls_conflicts(tls: Sequence[ClusterTls], files: Mapping[str, _Read[TlsFiles]]) -> Iterator[Fault]:
+    """Clusters that share an endpoint must use the same TLS files."""
     first: dict[str, ClusterTls] = {}
     for one in tls:
         for endpoint in one.endpoints:
@@ -247,13 +245,13 @@ def _quarrels(tls: Sequence[ClusterTls], files: Mapping[str, _Read[TlsFiles]]) -
                 )
 
 
-# --- Where the API listens besides its socket: what is refused, and where the TLS files are.
+# --- API listeners
 
 TLS_FILES: Final = ("tls_cert", "tls_key", "tls_client_ca")
 
 
 def tls_paths(given: Mapping[str, Given]) -> dict[str, str]:
-    """Absolute paths, empty for those that were not given; those of the file start at its folder."""
+    """Absolute paths, empty if unset. Paths in the settings file are relative to its folder."""
     return {name: _absolute(given.get(name)) for name in TLS_FILES}
 
 
@@ -264,7 +262,7 @@ def _absolute(given: Given | None) -> str:
 
 
 def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) -> Iterator[Fault]:
-    """What can't be listened on, and TLS files that are missing or of no use."""
+    """Errors for invalid listen addresses, and for missing or unused TLS settings."""
     ways: tuple[tuple[str, Callable[[str], tuple[str, int]]], ...] = (
         ("insecure_http", loopback_address),
         ("tls_listen", listen_address),
@@ -281,7 +279,7 @@ def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) ->
 
 
 def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) -> str:
-    """Why nothing may listen there; empty when it may."""
+    """The error for an invalid listen address, or an empty string."""
     try:
         port = address_of(address)[1]
     except ValueError as error:
@@ -289,30 +287,30 @@ def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) ->
     return "" if port else "must be HOST:PORT with a port from 1 to 65535"
 
 
-# --- Flags, environment and file to settings: who wins, and what is refused.
+# --- Loading
 
 _MACHINE_SOCKET: Final = "/m/0123456789ab/e.sock"
-"""Below the state directory, the longest path of a socket: the engine of a machine."""
+"""The longest socket path below the state directory: a machine's engine."""
 
 _NAME_RULE = "must be 1 to 63 letters, digits, '-', '_' or '.', and start and end with a letter or digit"
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]{0,61}[a-zA-Z0-9])?")
 
 
-_BEFORE_THE_FILE = frozenset({"state_dir", "config"})
+_NOT_IN_FILE = frozenset({"state_dir", "config"})
 
 
 Flags = Mapping[str, str | Sequence[str]]
-"""By the names of settings, only those that were given; several words for those that may be repeated."""
+"""The flags that were passed, by setting name. Repeatable flags have several values."""
 
 _SINGLE: Final = tuple(row for row in SETTINGS if not row.repeated)
 _REPEATED: Final = {row.name: row for row in SETTINGS if row.repeated}
 
 
 def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores: int | None = None) -> Settings:
-    """The settings: a flag before the environment before the file before the default.
+    """Load the settings. Precedence: flag, environment, file, default.
 
-    An empty variable counts as not given. `uid` and `cores` are this process's own unless told. InvalidError names
-    every fault with the flag, variable or file that it came from.
+    An empty variable counts as unset. `uid` and `cores` default to this process's. Raises InvalidError with every error
+    and its source.
     """
     user = os.getuid() if uid is None else uid
     outer = _from_env(env) | {row.name: Given(flags[row.name], row.flag) for row in _SINGLE if row.name in flags}
@@ -322,7 +320,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     given = inner | outer
     values = {row.name: _value(row, given.get(row.name), faults) for row in _SINGLE}
     socket = _path(given.get("socket")) or state_dir / "skep.sock"
-    faults += _impossible(given, state_dir, socket, values)
+    faults += _other_faults(given, state_dir, socket, values)
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
     clusters = read_clusters(ClusterSources(inner.get("clusters"), words["clusters"], words["cluster_tls"]))
     faults += clusters.faults
@@ -334,7 +332,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
 
 
 def _words(row: Setting, flags: Flags, env: Mapping[str, str]) -> list[Given]:
-    """All that was given of a setting that may be repeated, the weaker source first."""
+    """All values of a repeatable setting, lowest precedence first."""
     flagged = flags.get(row.name, ())
     return [
         *(Given(word, row.env) for word in env.get(row.env, "").split()),
@@ -347,7 +345,7 @@ def _path(given: Given | None) -> Path | None:
 
 
 def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
-    """Unknown SKEP_ variables are let be: tools beside skep may have their own."""
+    """Unknown SKEP_ variables are ignored: other tools may use them."""
     return {row.name: Given(env[row.env], row.env) for row in _SINGLE if env.get(row.env)}
 
 
@@ -360,13 +358,13 @@ def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fau
         return {}, [Fault(f"can't be read: {error}", file=str(config))]
     except tomllib.TOMLDecodeError as error:
         return {}, [Fault(f"is not TOML: {error}", file=str(config))]
-    allowed = ({row.name for row in _SINGLE} | {"clusters"}) - _BEFORE_THE_FILE
+    allowed = ({row.name for row in _SINGLE} | {"clusters"}) - _NOT_IN_FILE
     faults = [_unknown(name, allowed, config) for name in document if name not in allowed]
     return {name: Given(document[name], name, str(config)) for name in document if name in allowed}, faults
 
 
 def _unknown(name: str, allowed: set[str], config: Path) -> Fault:
-    if name in _BEFORE_THE_FILE:
+    if name in _NOT_IN_FILE:
         return Fault("cannot be set in this file, because it decides where the file is", name, str(config))
     if name in _REPEATED:
         return Fault("must be set as cert_path in a [clusters.NAME] table", name, str(config))
@@ -375,7 +373,7 @@ def _unknown(name: str, allowed: set[str], config: Path) -> Fault:
 
 
 def _value(row: Setting, given: Given | None, faults: list[Fault]) -> Value:
-    """The value in the row's type and within its bounds; the default, and a fault, where it is not."""
+    """Convert and validate a value. Errors go to `faults`. A value of the wrong type yields the default."""
     if given is None:
         return row.default
     try:
@@ -404,7 +402,7 @@ def _typed(row: Setting, given: Given) -> Value:
 
 
 def _out_of_bounds(row: Setting, value: Value) -> str:
-    """What is wrong with a value of the right type; empty when nothing is. NaN is within no bounds."""
+    """The error for a value outside its limits or choices, or an empty string. NaN is always out of range."""
     if row.choices and value not in row.choices:
         return f'must be one of {", ".join(row.choices)}, not "{value}"'
     if row.most and not (isinstance(value, int | float) and row.least <= value <= row.most):
@@ -412,8 +410,10 @@ def _out_of_bounds(row: Setting, value: Value) -> str:
     return ""
 
 
-def _impossible(given: Mapping[str, Given], state_dir: Path, socket: Path, values: Mapping[str, Value]) -> list[Fault]:
-    """Faults that no bounds in the table can say."""
+def _other_faults(
+    given: Mapping[str, Given], state_dir: Path, socket: Path, values: Mapping[str, Value]
+) -> list[Fault]:
+    """Checks that the table's limits cannot express."""
     faults: list[Fault] = []
     state = len(os.fsencode(state_dir)) + len(_MACHINE_SOCKET)
     if state > SOCKET_PATH_MAX:

@@ -1,4 +1,4 @@
-"""Table of settings, docs/settings.md."""
+"""The table of settings. The flags of `skep serve` and docs/settings.md are generated from it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -7,18 +7,15 @@ from typing import Any, Final
 
 from skep.model.engine import StaticCluster, TlsFiles
 
-# --- The table of settings, and what a server gets of them.
-
 Value = str | int | float
 
 
 @dataclass(frozen=True, slots=True)
 class Setting:
-    """One row of the table. `type` is str, int or float; `choices` and `least`/`most` bound what is possible.
+    """One setting. `reason` is its help text. `choices`, `least` and `most` limit its values.
 
-    `shown` is the default in words where it depends on the machine; `default` is empty then. `repeated`: the flag may
-    be given several times, and the variable holds several words. `in_file`: what stands for it in the file, where that
-    is not its name.
+    shown: describes a default that depends on the host. repeated: the flag may be repeated, and the variable holds
+    several words. in_file: its key in the file, if that differs from `name`.
     """
 
     name: str
@@ -231,7 +228,7 @@ SOCKET_PATH_MAX: Final = 107
 
 @dataclass(frozen=True, slots=True)
 class ClusterTls:
-    """The TLS files of a cluster, and those of its endpoints that are spoken to with them."""
+    """A cluster's TLS files and the endpoints that use them."""
 
     cluster: str
     files: TlsFiles
@@ -243,8 +240,8 @@ class ClusterTls:
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """What `skep serve` runs with; docs/settings.md explains each. `engine` and `node_image` are empty to be found,
-    `insecure_http` and `tls_listen` are empty for nowhere, the paths of `tls_` for none."""
+    """The settings of `skep serve` (docs/settings.md). An empty `engine` or `node_image` is detected automatically.
+    An empty listen address disables that listener."""
 
     state_dir: Path
     config: Path
@@ -272,11 +269,11 @@ class Settings:
     events_kept: int
 
     def tls(self) -> Mapping[str, TlsFiles]:
-        """The TLS files of each endpoint of the clusters that has some."""
+        """The TLS files by endpoint."""
         return {endpoint: one.files for one in self.cluster_tls for endpoint in one.endpoints}
 
 
-# --- docs/settings.md, made from the table.
+# --- docs/settings.md
 
 _PAGE: Final = """# Settings
 
@@ -332,7 +329,7 @@ To serve the API over TLS, set all of `tls_listen`, `tls_cert`, `tls_key` and `t
 
 
 def documentation() -> str:
-    """docs/settings.md: the table as people read it. A test holds the page equal to it."""
+    """The text of docs/settings.md. A test checks that the page matches."""
     rows = [
         f"| `{row.in_file or row.name}` | `{row.flag}` | `{row.env}` | {_in_words(row)} | {row.reason} |"
         for row in SETTINGS
@@ -344,8 +341,4 @@ def _in_words(row: Setting) -> str:
     default = row.shown_default if row.shown else f"`{row.default:g}`" if row.type is not str else f"`{row.default}`"
     bounds = f" ({row.least:g} to {row.most:g})" if row.most else ""
     choices = f" ({', '.join(row.choices)})" if row.choices else ""
-    return f"{default}{' ' if row.unit in _SPOKEN else ''}{row.unit if row.unit in _SPOKEN else ''}{bounds}{choices}"
-
-
-_SPOKEN = frozenset({"s"})
-"""Units that are written behind a default; the others only say what kind of thing it is."""
+    return f"{default}{' s' if row.unit == 's' else ''}{bounds}{choices}"

@@ -1,4 +1,7 @@
-"""Plugin discovery and calls."""
+"""Blocking JSON-RPC client for plugins, with InfraKit's error texts (infrakit-compat.md 2.1 to 2.3).
+
+Both command lines use it. Servers use `skep.infrakit.rpc_client`, which is too slow to import for a command.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +24,11 @@ if TYPE_CHECKING:
     from skep.infrakit.cli.log import Log
 
 
-# --- Calls of a plugin: JSON-RPC 2.0 over HTTP over its socket (infrakit-compat.md 2.1 to 2.3).
-
 CONNECT_S = 10.0
-"""For a host that is dead; once connected, a call may take as long as a machine takes to be made."""
+"""Detects a dead host. Calls have no timeout, because creating a machine can take long."""
 
 HANDSHAKE_S = 15.0
-"""It is answered from memory: a plugin that does not answer it is stopped, or hangs."""
+"""Plugins answer a handshake from memory, so a slower one is stopped or hung."""
 
 HANDSHAKES = ("Plugin.Implements", "Handshake.Implements", "Handshake.Hello")
 """One method for each generation of InfraKit, oldest first."""
@@ -41,7 +42,7 @@ VERSIONS = {
     "Instance": frozenset({"0.1.0", "0.3.0", "0.5.0", "0.6.0", "0.6.1"}),
     "Flavor": frozenset({"0.1.0", "0.1.1"}),
 }
-"""What other generations call interfaces that have the methods we call (infrakit-compat.md 2.6)."""
+"""Compatible interface versions of other InfraKit generations (infrakit-compat.md 2.6)."""
 
 
 class RpcFailure(Failure):
@@ -67,10 +68,7 @@ class Plugin:
             )
 
     def call(self, method: str, *params: tuple[str, str]) -> dict[str, str]:
-        """Of the result, each name in lower case and its value as written. Failure: the plugin's error, in its words.
-
-        method: without the interface; params: names and JSON.
-        """
+        """Call a method of the interface with (name, JSON) pairs. Return the result's raw fields by lower-case name."""
         if self._part:
             params = (*params, ("Name" if self._interface == "Group" else "Type", string(self._part)))
         method = f"{self._interface}.{method}"
@@ -125,7 +123,7 @@ class BlockingClient:
         except TimeoutError as error:
             raise Failure(f"{self.name} did not respond within {timeout_s:g} s") from error
         except (AnswerError, OSError) as error:
-            # Go's client says no more; what it was that broke off is worth a few words.
+            # Go's text, followed by the cause.
             raise Failure(f'Post "http://a/": EOF (connection to {self.name} failed: {error})') from error
         finally:
             connection.close()
@@ -154,7 +152,7 @@ class BlockingClient:
 
 
 def _result(answer: str) -> str:
-    """The result as it is written. RpcFailure: there is an error instead."""
+    """The raw result. Raises RpcFailure if the response contains an error."""
     if not answer.strip():
         raise Failure("EOF")
     if not isinstance(read(answer), dict):
@@ -169,7 +167,7 @@ def _result(answer: str) -> str:
 
 
 def field(value: Any, name: str) -> Any:
-    """Of an object, the value under this name in any spelling; None where there is none."""
+    """Look up a field of an object, ignoring case. None if it is missing."""
     if not isinstance(value, dict):
         return None
     if name in value:
@@ -178,15 +176,15 @@ def field(value: Any, name: str) -> Any:
 
 
 def text(value: Any) -> str:
-    """It, where it is a text; else empty, as Go has what is absent."""
+    """The value if it is a string, otherwise Go's zero value: the empty string."""
     return value if isinstance(value, str) and not isinstance(value, Number) else ""
 
 
-# --- Where plugins are: the files of one folder (infrakit-compat.md 2.1).
+# --- Finding plugins
 
 
 def plugins_folder(environ: Mapping[str, str] = os.environ) -> str:
-    """`$INFRAKIT_PLUGINS_DIR`, else `~/.infrakit/plugins`; made for this user alone where it is not there."""
+    """The plugin folder, created with mode 0700 if it is missing."""
     try:
         folder = discovery.plugins_folder(environ)
         os.makedirs(folder, mode=0o700, exist_ok=True)  # noqa: PTH103 - pathlib is slow to import
@@ -220,11 +218,11 @@ def list_plugins(log: Log) -> list[discovery.Endpoint]:
         raise Failure(f"open {folder}: {(error.strerror or str(error)).lower()}") from error
 
 
-# --- Plugins on another host, which a `.listen` file names.
+# --- Remote plugins
 
 
 def _connect_tcp(name: str, address: str, timeout_s: float) -> TcpSocket:
-    """A connection to `tcp://host:port`. Failure: nobody is reached in time."""
+    """Connect to `tcp://host:port`, or raise Failure."""
     import socket  # noqa: PLC0415 - few plugins are on another host
 
     host, has_port, port = address.partition("://")[2].partition("/")[0].rpartition(":")

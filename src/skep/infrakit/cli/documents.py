@@ -1,8 +1,8 @@
-"""Input files."""
+"""Reads the JSON or YAML input files of `infrakit` and converts them to the wire format."""
 
 from __future__ import annotations
 
-# pathlib would take longer to load than all the rest.
+# pathlib is slow to import.
 # ruff: noqa: PTH122, PTH123
 import os
 import sys
@@ -15,18 +15,16 @@ if TYPE_CHECKING:
     from typing import Any, TypeAlias
 
     Node: TypeAlias = Any
-    """A node of ruamel's: its `id` says of what kind, its `value` holds what is below."""
+    """A node of ruamel's: `id` is its kind, `value` its content."""
 
-
-# --- What people wrote: a file, or `-` for standard input; JSON as it is, YAML as JSON.
 
 YAML = (".yaml", ".yml")
 
 
 def read_document(name: str) -> str:
-    """Its JSON. What looks like YAML is read as such: by its name, or because nothing else could begin like that.
+    """Read a file, or stdin for `-`, as JSON text. YAML is recognised by its suffix or its first character.
 
-    Failure: in Go's words where InfraKit would have used them.
+    Raises Failure, with Go's text where InfraKit has one.
     """
     text = _read(name).removeprefix("\ufeff")
     try:
@@ -138,22 +136,22 @@ def _kind(value: Any) -> str:
     return "object" if isinstance(value, dict) else "array" if isinstance(value, list) else "string"
 
 
-# --- YAML as JSON, for files that people would rather write so.
+# --- YAML to JSON
 
 VALUES_MAX = 20_000
-"""Values in one file, aliases written out: the largest groups fit, "billion laughs" do not."""
+"""Limit after expanding aliases. It fits the largest groups and stops a "billion laughs" file."""
 
 PLAIN = "tag:yaml.org,2002:"
 TEXTS = frozenset({"str", "timestamp"})
-"""JSON has no moments: what looks like one is the text that it was written as."""
+"""JSON has no timestamps, so they stay strings."""
 NAMES = TEXTS | {"int", "float", "bool", "null"}
-"""What a name in a mapping may look like: it is a text there all the same."""
+"""Scalar types allowed as mapping keys. All become strings."""
 INFINITE = frozenset({"inf", "-inf", "nan"})
 
 
 def json_of_yaml(text: str) -> str:
-    """Its JSON; numbers that JSON can spell keep their spelling. Failure: it is no YAML, or says what JSON can't."""
-    from ruamel.yaml import YAML  # noqa: PLC0415 - takes ten times as long to load as a command
+    """Convert to JSON, keeping the spelling of numbers where possible. Raises Failure for invalid input."""
+    from ruamel.yaml import YAML  # noqa: PLC0415 - slow to import
     from ruamel.yaml.error import MarkedYAMLError, YAMLError  # noqa: PLC0415
 
     try:
@@ -168,7 +166,7 @@ def json_of_yaml(text: str) -> str:
 
 
 class _Writer:
-    """Counts what it writes."""
+    """Writes nodes as JSON, up to VALUES_MAX."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -202,7 +200,7 @@ def _scalar(node: Node) -> str:
 
 
 def _is_number(text: str) -> bool:
-    """Whether JSON spells it so, too."""
+    """Whether the text is a valid JSON number."""
     try:
         return isinstance(read(text), Number) and text == text.strip()
     except Failure:

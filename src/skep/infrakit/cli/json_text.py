@@ -1,8 +1,12 @@
-"""JSON that keeps the user's spelling."""
+"""Reads and writes JSON as Go does, keeping key order and the spelling of numbers and strings.
+
+Uses the C scanner of `json` directly, because `json` is slow to import. Syntax errors have the texts of Go's
+encoding/json, which InfraKit prints (infrakit-compat.md 1.2).
+"""
 
 from __future__ import annotations
 
-from skep.infrakit.cli.log import Failure
+from skep.infrakit.cli.log import Failure, quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -12,15 +16,11 @@ if TYPE_CHECKING:
     Scan = Callable[[str, int], tuple[Any, int]]
 
 
-# --- JSON that keeps what people wrote: numbers, the order of names and the spelling of texts pass through untouched.
-#
-# The scanner is the one in C that `json` is made of; `json` itself would take longer to load than all of a command.
-
 WHITE = " \t\r\n"
 NULL = "null"
 ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 HTML = {one: f"\\u{ord(one):04x}" for one in "<>&\u2028\u2029"}
-"""What Go escapes besides, so that JSON may stand in a page."""
+"""Characters that Go escapes to make JSON safe in HTML."""
 
 
 class Number(str):
@@ -34,7 +34,7 @@ def _refuse(name: str) -> object:
 
 
 class _Rules:
-    """How to read: as `json.loads`, but strictly, and with numbers left alone."""
+    """Scanner options: reject NaN and Infinity, and keep numbers as text."""
 
     strict = True
     object_hook = object_pairs_hook = None
@@ -47,7 +47,7 @@ def _scanner() -> Scan:
         from _json import make_scanner  # noqa: PLC0415
 
         return make_scanner(_Rules)  # type: ignore[arg-type]
-    except (ImportError, AttributeError, TypeError):  # a Python without those parts, or with others
+    except (ImportError, AttributeError, TypeError):  # no compatible C scanner
         from json import JSONDecoder  # noqa: PLC0415
 
         return JSONDecoder(parse_float=Number, parse_int=Number, parse_constant=_refuse).raw_decode
@@ -57,22 +57,19 @@ _scan = _scanner()
 
 
 def read(text: str) -> Any:
-    """Its value, with each number as a Number. Failure: it is no JSON, in Go's words."""
+    """Parse JSON, with each number as a Number. Raises Failure with Go's text."""
     try:
         value, end = _scan(text, _white(text, 0))
         if _white(text, end) == len(text):
             return value
     except (StopIteration, ValueError, RecursionError, SystemError):
-        pass  # SystemError: the scanner wants to raise what `json` defines, which is not loaded
+        pass  # SystemError: the scanner's own error class is in `json`, which is not loaded
 
     raise Failure(syntax_error(text) or "exceeded max depth")
 
 
 def members(text: str) -> dict[str, str]:
-    """Of an object that `read` has read: each name in lower case, as Go matches them, and its value as written.
-
-    The last of several wins.
-    """
+    """The raw values of a valid JSON object by lower-case name. As in Go, the last duplicate wins."""
     found = {}
     at = _white(text, 0) + 1
     while text[at := _white(text, at)] != "}":
@@ -86,7 +83,7 @@ def members(text: str) -> dict[str, str]:
 
 
 def elements(text: str) -> list[str]:
-    """Of an array that `read` has read: its values as written."""
+    """The raw elements of a valid JSON array."""
     found = []
     at = _white(text, 0) + 1
     while text[at := _white(text, at)] != "]":
@@ -104,7 +101,7 @@ def _white(text: str, at: int) -> int:
 
 
 def string(text: str) -> str:
-    """It in quotes, as Go writes it."""
+    """Quote a string as Go does."""
     return f'"{"".join(map(_character, text))}"'
 
 
@@ -117,12 +114,12 @@ def _character(one: str) -> str:
 
 
 def strings(given: dict[str, str]) -> str:
-    """An object of texts, in the order of their names."""
+    """A JSON object of strings, sorted by key."""
     return f"{{{','.join(f'{string(name)}:{string(given[name])}' for name in sorted(given))}}}"
 
 
 def compact(text: str) -> str:
-    """It without white space, as Go passes on what it does not look into."""
+    """Remove white space, as Go does for a RawMessage."""
     return "".join(_tokens(text))
 
 
@@ -176,7 +173,7 @@ def _without_html(token: str) -> str:
     return token
 
 
-# --- What Go's encoding/json says about text that is no JSON: InfraKit passed it on (infrakit-compat.md 1.2).
+# --- Go's syntax errors
 
 WHITE_BYTES = b" \t\r\n"
 DIGITS = b"0123456789"
@@ -185,19 +182,19 @@ LITERALS = {ord("t"): b"true", ord("f"): b"false", ord("n"): b"null"}
 VALUE, KEY = "looking for beginning of value", "looking for beginning of object key string"
 
 
-class _WrongError(Exception):
-    """Found; its text is Go's."""
+class _GoSyntaxError(Exception):
+    """A syntax error with Go's text."""
 
 
 def syntax_error(text: str) -> str:
-    """The first thing that is wrong, or nothing: then it is JSON."""
+    """The first syntax error, or an empty string for valid JSON."""
     scan = _Scan(text.encode(errors="replace"))
     try:
         scan.value()
         scan.white()
         if scan.position < len(scan.raw):
             scan.fail("after top-level value")
-    except _WrongError as error:
+    except _GoSyntaxError as error:
         return str(error)
     except RecursionError:
         return "exceeded max depth"
@@ -205,17 +202,17 @@ def syntax_error(text: str) -> str:
 
 
 class _Scan:
-    """Go reads bytes, and names the one that it did not expect."""
+    """Scans bytes, because Go's errors name the unexpected byte."""
 
     def __init__(self, raw: bytes) -> None:
         self.raw, self.position = raw, 0
 
     def fail(self, where: str) -> None:
-        raise _WrongError(f"invalid character {_shown(self.look())} {where}")
+        raise _GoSyntaxError(f"invalid character {_shown(self.look())} {where}")
 
     def look(self) -> int:
         if self.position >= len(self.raw):
-            raise _WrongError("unexpected end of JSON input")
+            raise _GoSyntaxError("unexpected end of JSON input")
         return self.raw[self.position]
 
     def white(self) -> None:
@@ -223,7 +220,7 @@ class _Scan:
             self.position += 1
 
     def next(self) -> int:
-        """The first byte behind white space."""
+        """Skip white space and peek at the next byte."""
         self.white()
         return self.look()
 
@@ -308,16 +305,14 @@ class _Scan:
             pass
 
     def _follows(self, allowed: bytes) -> bool:
-        """Take one of them, if it is there."""
+        """Consume the next byte if it is allowed."""
         found = self.position < len(self.raw) and self.raw[self.position] in allowed
         self.position += found
         return found
 
 
 def _shown(byte: int) -> str:
-    """A byte as Go shows it: of a longer character, what its first byte alone would be."""
+    """Quote a byte as Go does, even if it is only the start of a character."""
     if byte in b"'\"":
         return "'\\''" if byte == ord("'") else "'\"'"
-    from skep.infrakit.cli.log import quoted  # noqa: PLC0415 - for faults alone
-
     return f"'{quoted('/' + chr(byte))[2:-1]}'"

@@ -1,4 +1,4 @@
-"""Logrus-style lines, errors."""
+"""Output of `infrakit`: results on stdout, and log lines in logrus format on stderr (infrakit-compat.md 1.2)."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# --- Lines for stderr as logrus wrote them: what InfraKit's users and their scripts know (infrakit-compat.md 1.2).
 
 FATAL, WARNING, DEBUG = 1, 3, 5
 LEVEL_MAX = 5
@@ -19,7 +18,7 @@ NAMES = {FATAL: "fatal", WARNING: "warning", DEBUG: "debug"}
 COLOURS = {FATAL: 31, WARNING: 33, DEBUG: 37}
 
 BARE = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.")
-"""Values of these alone stand without quotes."""
+"""Values made only of these characters need no quotes."""
 ESCAPES = {
     '"': '\\"',
     "\\": "\\\\",
@@ -34,13 +33,13 @@ ESCAPES = {
 
 
 class Log:
-    """Writes what is at least as grave as `level`: 0 is silence, 5 is everything."""
+    """Writes messages up to `level`: 0 is silent, 5 is everything."""
 
     def __init__(self) -> None:
         self.level = LEVEL_DEFAULT
 
     def set_level(self, level: int) -> None:
-        """As `--log` gives it; what is out of range is taken for the nearest that is not."""
+        """Set the level from `--log`, clamped to the valid range."""
         self.level = max(0, min(level, LEVEL_MAX))
 
     def fatal(self, message: str) -> None:
@@ -50,7 +49,7 @@ class Log:
         self._write(WARNING, message)
 
     def debug(self, message: str) -> None:
-        """Never what a message holds: join tokens pass through here."""
+        """Never log RPC bodies: they may contain join tokens."""
         self._write(DEBUG, message)
 
     def _write(self, level: int, message: str) -> None:
@@ -63,7 +62,7 @@ def _for_files(level: int, message: str) -> str:
 
 
 def _for_terminals(level: int, message: str) -> str:
-    """Control characters stay out of the terminal, whoever worded the message."""
+    """The short format, without control characters from the message."""
     name = NAMES[level][:4].upper()
     if not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb":
         name = f"\x1b[{COLOURS[level]}m{name}\x1b[0m"
@@ -72,14 +71,14 @@ def _for_terminals(level: int, message: str) -> str:
 
 
 def _now() -> str:
-    """This second by RFC 3339, in local time."""
+    """Local time in RFC 3339 format."""
     zone = time.strftime("%z")
     text = time.strftime("%Y-%m-%dT%H:%M:%S")
     return f"{text}Z" if zone in {"", "+0000"} else f"{text}{zone[:3]}:{zone[3:]}"
 
 
 def quoted(text: str) -> str:
-    """It as logrus writes a value: quoted as Go's %q does, unless it is plain."""
+    """Quote a value as logrus does, with Go's %q."""
     if BARE.issuperset(text):
         return text
     return f'"{"".join(map(_character, text))}"'
@@ -94,22 +93,22 @@ def _character(one: str) -> str:
     return f"\\u{number:04x}" if number < 0x10000 else f"\\U{number:08x}"
 
 
-# --- What ends a command of `infrakit` with exit code 1.
+# --- Errors and stdout
 
 
-class Failure(Exception):  # noqa: N818 - it is told to people, in InfraKit's words
-    """Printed to stderr as one line of logrus (infrakit-compat.md 1.2)."""
+class Failure(Exception):  # noqa: N818 - a message for the user
+    """Printed as a fatal log line. The command exits 1."""
 
 
 def say(*lines: str) -> None:
-    """Print them; a terminal gets no control characters but the tabs that are ours."""
+    """Print lines. On a terminal, control characters other than tab and newline become spaces."""
     if sys.stdout.isatty():
         lines = tuple("".join(one if one.isprintable() or one in "\t\n" else " " for one in line) for line in lines)
     _printing(lambda: sys.stdout.writelines(f"{line}\n" for line in lines))
 
 
 def flush() -> None:
-    """Have it written now what was printed. Failure: standard output is full, or closed, as in `say`."""
+    """Flush stdout. Raises Failure if it is full or closed."""
     _printing(sys.stdout.flush)
 
 
@@ -124,5 +123,5 @@ def _printing(act: Callable[[], None]) -> None:
 
 
 def drop_output() -> None:
-    """What is still to be written goes nowhere: the interpreter's last flush shall not complain either."""
+    """Discard pending output, so that the interpreter's final flush cannot fail."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())

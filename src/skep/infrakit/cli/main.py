@@ -1,4 +1,8 @@
-"""`infrakit`: command table and flags."""
+"""Entry point of `infrakit`: command table, parser and help (infrakit-compat.md 1.2).
+
+Parsing and help follow cobra and pflag: flags may appear anywhere, as `--name x`, `--name=x` or `-q`, and `--` ends
+them. docs/infrakit.md lists the additions to InfraKit.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ if TYPE_CHECKING:
     from skep.infrakit.cli.client import Plugin
 
 
-# --- What a command of `infrakit` is declared with, and what its function gets.
+# --- Declarations
 
 
 def _number(text: str, kind: str, signed: bool) -> int:
@@ -30,26 +34,26 @@ def _number(text: str, kind: str, signed: bool) -> int:
 
 
 def integer(text: str) -> int:
-    """A whole number; ValueError in Go's words."""
+    """Parse an integer. Raises ValueError with Go's text."""
     return _number(text, "ParseInt", signed=True)
 
 
 def unsigned(text: str) -> int:
-    """A whole number from 0 on; ValueError in Go's words."""
+    """Parse a non-negative integer. Raises ValueError with Go's text."""
     return _number(text, "ParseUint", signed=False)
 
 
 def split(text: str) -> tuple[str, ...]:
-    """What stands between commas; as CSV, where there are quotes."""
+    """Split at commas. Text with quotes is parsed as CSV."""
     if '"' not in text:
         return tuple(text.split(",")) if text else ()
-    from csv import reader  # noqa: PLC0415 - takes longer to load than all the rest
+    from csv import reader  # noqa: PLC0415 - slow to import
 
     return tuple(next(reader([text]), ()))
 
 
-def switched(text: str) -> bool:
-    """As strconv.ParseBool; ValueError in Go's words."""
+def boolean(text: str) -> bool:
+    """Parse like strconv.ParseBool. Raises ValueError with Go's text."""
     if text in {"1", "t", "T", "true", "TRUE", "True"}:
         return True
     if text in {"0", "f", "F", "false", "FALSE", "False"}:
@@ -58,7 +62,7 @@ def switched(text: str) -> bool:
 
 
 class Flag:
-    """An option. kind: as pflag calls what it takes; nothing for a switch. It is given to functions under `name`."""
+    """An option. `kind` is pflag's type name, or empty for a switch."""
 
     def __init__(self, name: str, kind: str, help: str, default: Any = "", short: str = "") -> None:
         self.name, self.kind, self.help, self.default, self.short = name, kind, help, default, short
@@ -66,7 +70,7 @@ class Flag:
 
 
 CONVERSIONS: dict[str, Callable[[str], Any]] = {
-    "": switched,
+    "": boolean,
     "string": str,
     "int": integer,
     "uint": unsigned,
@@ -75,9 +79,9 @@ CONVERSIONS: dict[str, Callable[[str], Any]] = {
 
 
 class Command:
-    """A command: `group commit`; its function (`module:name` in this package), its arguments by name, its flags.
+    """A command's path, function (`module:name` in this package), argument names and flags.
 
-    counted: whether another number of arguments is wrong usage; InfraKit's listings never looked.
+    counted: the number of arguments is checked. InfraKit's list commands do not check it.
     """
 
     def __init__(
@@ -87,21 +91,21 @@ class Command:
         self.flags, self.counted = flags, counted
 
     def load(self) -> Callable[[Call], None]:
-        """The function; imported only now, for no command needs what the others do."""
+        """Import the function on demand."""
         module, name = self.function.split(":")
-        # The plain import statement's own function: importlib would have to be loaded first.
+        # __import__ avoids the cost of importing importlib.
         function: Callable[[Call], None] = getattr(__import__(f"skep.infrakit.cli.{module}", fromlist=[name]), name)
         return function
 
 
 class Call:
-    """A command line that was read: its arguments, its flags by name, and the log that it asked for."""
+    """The input of a command's function: arguments, flags and log."""
 
     def __init__(self, arguments: list[str], flags: dict[str, Any], log: Log) -> None:
         self.arguments, self.flags, self.log = arguments, flags, log
 
     def plugin(self, interface: str) -> Plugin:
-        """The plugin of `--name`, once it has said that it is one of these. Failure: it is not there, or it is not."""
+        """The plugin named by `--name`. Raises Failure if it is missing or lacks the interface."""
         from skep.infrakit.cli.client import find  # noqa: PLC0415 - help needs no plugin
 
         plugin = find(self.flags["name"], interface, self.log)
@@ -109,14 +113,14 @@ class Call:
         return plugin
 
     def tags(self) -> dict[str, str]:
-        """`--tags`: a value may hold `=` itself; one that is left out is empty."""
+        """Parse `--tags`. A value may contain `=`. An omitted value is empty."""
         parts = [one.partition("=") for one in self.flags["tags"]]
         if any(not name for name, _, _ in parts):
             raise Failure("--tags: each tag needs a name")
         return {name: value for name, _, value in parts}
 
 
-# --- Every command of `infrakit` (infrakit-compat.md 1.2); what InfraKit did not have is in docs/infrakit.md.
+# --- Command table
 
 LOG = Flag("log", "int", "Logging level. 0 is least verbose. Max is 5", 4)
 HELP = Flag("help", "", "help for this command", False, "h")
@@ -205,7 +209,7 @@ SECTIONS = {
     "instance": ("Access instance plugin", (_name(""),)),
     "flavor": ("Access flavor plugin", (_name(""),)),
 }
-"""What stands before a second word: what its help says, and the flags that all its commands take."""
+"""Help text and shared flags of each command that has subcommands."""
 
 
 def inherited(path: tuple[str, ...]) -> tuple[Flag, ...]:
@@ -214,11 +218,11 @@ def inherited(path: tuple[str, ...]) -> tuple[Flag, ...]:
     return (*EVERYWHERE, *section)
 
 
-# --- Reads a command line as cobra and pflag do: flags anywhere, `--name x`, `--name=x`, `-q`, and `--` before a rest.
+# --- Parser
 
 
 class Line:
-    """What was written. command: None for a place between commands, at `path`; help: that is what is wanted."""
+    """A parsed command line. `command` is None if `path` still needs a subcommand."""
 
     def __init__(self, path: tuple[str, ...], command: Command | None) -> None:
         self.path, self.command, self.help = path, command, command is None
@@ -226,16 +230,16 @@ class Line:
         self.flags: dict[str, Any] = {}
 
     @property
-    def is_counted(self) -> bool:
-        """Whether there are as many arguments as there should be."""
+    def has_valid_arguments(self) -> bool:
+        """Whether the number of arguments is correct."""
         command = self.command
         return command is None or not command.counted or len(self.arguments) == len(command.arguments)
 
 
 def read(words: list[str]) -> Line:
-    """The command and what it was given. Failure: there is no such command or flag, or a flag's value is none."""
-    texts, given = _apart(words)
-    line = _placed(texts)
+    """Parse a command line. Raises Failure for an unknown command, an unknown flag or an invalid value."""
+    texts, given = _split_flags(words)
+    line = _find_command(texts)
     flags = {flag.name: flag for flag in (*inherited(line.path), *(line.command.flags if line.command else ()))}
     line.flags = {name: flag.default for name, flag in flags.items()}
     for spelled, name, text in given:
@@ -248,8 +252,8 @@ def read(words: list[str]) -> Line:
     return line
 
 
-def _apart(words: list[str]) -> tuple[list[str], list[tuple[str, str, str]]]:
-    """Words that are no flags; and of flags how they are spelled, their names and their values."""
+def _split_flags(words: list[str]) -> tuple[list[str], list[tuple[str, str, str]]]:
+    """Split into positional words and flags. Each flag is (spelling, name, value)."""
     known = _known()
     texts: list[str] = []
     given: list[tuple[str, str, str]] = []
@@ -293,7 +297,7 @@ def _flags(word: str, known: dict[str, str]) -> list[tuple[str, str, str | None]
 
 
 def _known() -> dict[str, str]:
-    """What each flag of any command takes: a name means the same wherever it is."""
+    """The type of every flag. A name has the same type in all commands."""
     flags = [flag for command in COMMANDS for flag in (*command.flags, *inherited(command.path))]
     return {flag.name: flag.kind for flag in flags}
 
@@ -301,8 +305,8 @@ def _known() -> dict[str, str]:
 SHORT = {"q": "quiet", "h": "help"}
 
 
-def _placed(texts: list[str]) -> Line:
-    """The command that the first words name, with the others as its arguments; `help` before it asks for help."""
+def _find_command(texts: list[str]) -> Line:
+    """Find the command in the first words. The rest are its arguments. A leading `help` asks for help."""
     wants_help = texts[:1] == ["help"]
     if wants_help:
         texts = texts[1:]
@@ -333,7 +337,7 @@ def _unknown(spelled: str) -> str:
     return f"unknown flag: {spelled}" if spelled[:2] == "--" else f"unknown shorthand flag: {spelled}"
 
 
-# --- Usage and help, laid out as cobra does.
+# --- Help and version
 
 TITLE = "infrakit cli"
 OTHERS = {"version": "Print build version information"}
@@ -345,12 +349,12 @@ def version(_: Call) -> None:
 
 
 def help_text(line: Line) -> str:
-    """What `--help` prints."""
+    """The output of `--help`."""
     return f"{_title(line)}\n\n{usage_text(line)}"
 
 
 def usage_text(line: Line) -> str:
-    """How it is called, what there is below it, and its flags."""
+    """The usage line, subcommands and flags."""
     name = " ".join(("infrakit", *line.path))
     command = line.command
     if command is None:
@@ -394,25 +398,25 @@ def _meaning(flag: Flag) -> str:
     return f"{flag.help} (default {shown})" if flag.default else flag.help
 
 
-# --- `infrakit`: InfraKit's command line. Reads the line, runs the command, and sees to how it ends.
+# --- Entry point
 
 INTERRUPTED = 130
 BROKEN_PIPE = 141
-"""What a shell reports for a process that SIGPIPE ended."""
+"""The shell's exit code for a process killed by SIGPIPE."""
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run a command line and exit: 0, or 1 on any error (infrakit-compat.md 1.2)."""
-    _open_what_is_closed()
+    _replace_closed_streams()
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
-            # As Go, whatever the locale; and an argument that is no text is no reason to fail.
+            # Always UTF-8, as in Go. Undecodable arguments are escaped.
             stream.reconfigure(encoding="utf-8", errors="backslashreplace")
     sys.exit(_run(sys.argv[1:] if arguments is None else list(arguments)))
 
 
-def _open_what_is_closed() -> None:
-    """Where standard output is closed, to print is an error like that of a full disk; of standard error it is none."""
+def _replace_closed_streams() -> None:
+    """Make writes to a closed stdout raise OSError, and discard writes to a closed stderr."""
     if sys.stdout is None:
         sys.stdout = os.fdopen(os.open(os.devnull, os.O_RDONLY), "w")
     if sys.stderr is None:
@@ -422,7 +426,7 @@ def _open_what_is_closed() -> None:
 def _run(words: list[str]) -> int:
     log = Log()
     try:
-        code = _obey(words, log)
+        code = _dispatch(words, log)
         flush()
         return code
     except Failure as error:
@@ -433,18 +437,18 @@ def _run(words: list[str]) -> int:
     except BrokenPipeError:
         drop_output()
         return BROKEN_PIPE
-    except Exception as error:  # the outermost seam: told in a sentence, and raised for who asks
+    except Exception as error:  # last resort
         if os.environ.get("SKEP_DEBUG"):
             raise
         log.fatal(f"internal error: {type(error).__name__}: {error}; set SKEP_DEBUG=1 for a traceback")
         return 1
 
 
-def _obey(words: list[str], log: Log) -> int:
+def _dispatch(words: list[str], log: Log) -> int:
     line = read(words)
     command = line.command
     log.set_level(line.flags["log"])
-    if not line.help and line.is_counted and command is not None:
+    if not line.help and line.has_valid_arguments and command is not None:
         command.load()(Call(line.arguments, line.flags, log))
         return 0
 

@@ -1,4 +1,7 @@
-"""Group, instance, flavor, plugin commands and tables."""
+"""The `group`, `flavor`, `instance` and `plugin` commands of `infrakit`.
+
+Tables keep InfraKit's exact layout, because scripts split them at the tabs (infrakit-compat.md 1.2).
+"""
 
 from __future__ import annotations
 
@@ -14,13 +17,13 @@ if TYPE_CHECKING:
     from skep.infrakit.cli.main import Call
 
 
-# --- What InfraKit's lists look like; scripts cut them by their tabs (infrakit-compat.md 1.2).
+# --- Tables
 
 NO_LOGICAL_ID = "  -   "
 
 
 def instances(descriptions: str, quiet: bool) -> list[str]:
-    """The table of what an array of descriptions holds."""
+    """Format a JSON array of instance descriptions as a table."""
     rows = [_row(one) for one in read(descriptions) or ()]
     return rows if quiet else [_columns("ID", "LOGICAL", "TAGS"), *rows]
 
@@ -40,11 +43,11 @@ def _columns(id: str, logical: str, tags: str) -> str:
 
 
 def list_of(raw: str) -> list[str]:
-    """The elements of an array as written; none of null."""
+    """The raw elements of an array. Null counts as empty."""
     return elements(raw) if read(raw) else []
 
 
-# --- `infrakit group …`.
+# --- group
 
 
 def group_commit(call: Call) -> None:
@@ -58,20 +61,20 @@ def group_commit(call: Call) -> None:
 
 
 def group_free(call: Call) -> None:
-    """Have a group watched no more."""
-    _of_one(call, "FreeGroup")
+    """Stop watching a group."""
+    _call_for_group(call, "FreeGroup")
     say(f"Freed {call.arguments[0]}")
 
 
 def group_destroy(call: Call) -> None:
-    """Destroy a group; the plugin answers when all is gone, and what is printed is InfraKit's all the same."""
-    _of_one(call, "DestroyGroup")
+    """Destroy a group. Prints InfraKit's "initiated", although the call returns only when it is done."""
+    _call_for_group(call, "DestroyGroup")
     say(f"destroy {call.arguments[0]} initiated")
 
 
 def group_describe(call: Call) -> None:
-    """Print the instances of a group, and on standard error what went wrong, where skep's group plugin tells it."""
-    description = _of_one(call, "DescribeGroup").get("description", NULL)
+    """Print a group's instances. An error reported by skep's group plugin goes to stderr."""
+    description = _call_for_group(call, "DescribeGroup").get("description", NULL)
     if call.flags["json"]:
         say(indented(description, "", "  "))
         return
@@ -101,27 +104,27 @@ def group_ls(call: Call) -> None:
     say(*([] if call.flags["quiet"] else ["ID"]), *groups)
 
 
-def _of_one(call: Call, method: str) -> dict[str, str]:
+def _call_for_group(call: Call, method: str) -> dict[str, str]:
     return call.plugin("Group").call(method, ("ID", string(call.arguments[0])))
 
 
 def _groups(call: Call) -> list[tuple[str, dict[str, str]]]:
-    """The ID of each, and its spec's fields as written."""
+    """The ID and the raw spec fields of each group."""
     specs = map(members, list_of(call.plugin("Group").call("InspectGroups").get("groups", NULL)))
     return [(text(read(spec.get("id", NULL))), spec) for spec in specs]
 
 
-# --- `infrakit flavor …`.
+# --- flavor
 
 
 def flavor_validate(call: Call) -> None:
-    """Have a flavor's properties looked at; silence is assent."""
+    """Validate a flavor's properties. Prints nothing on success."""
     plugin = call.plugin("Flavor")
     plugin.call("Validate", _properties(call), _allocation(call))
 
 
 def flavor_prepare(call: Call) -> None:
-    """Print what the flavor makes of an instance's spec."""
+    """Print an instance spec as the flavor prepares it."""
     if call.arguments == ["-", "-"]:
         raise Failure("only one of the two files can be read from stdin")
     plugin = call.plugin("Flavor")
@@ -149,7 +152,7 @@ def _properties(call: Call) -> tuple[str, str]:
 
 
 def _allocation(call: Call) -> tuple[str, str]:
-    """No logical IDs are an empty list here, not null (infrakit-compat.md 2.4)."""
+    """Absent logical IDs are sent as an empty list, not as null (infrakit-compat.md 2.4)."""
     names = ",".join(map(string, call.flags["logical-ids"]))
     return "Allocation", f'{{"Size":{call.flags["size"]},"LogicalIDs":[{names}]}}'
 
@@ -163,18 +166,18 @@ def _instance(call: Call) -> tuple[str, str]:
     return "Instance", described
 
 
-# --- `infrakit instance …`.
+# --- instance
 
 
 def instance_validate(call: Call) -> None:
-    """Have the properties of an instance looked at; the file holds them alone."""
+    """Validate a file that contains only an instance's properties."""
     plugin = call.plugin("Instance")
     plugin.call("Validate", ("Properties", compact(read_document(call.arguments[0]))))
     say("validate:ok")
 
 
 def instance_provision(call: Call) -> None:
-    """Make an instance, and print its ID."""
+    """Create an instance and print its ID."""
     plugin = call.plugin("Instance")
     result = plugin.call("Provision", ("Spec", instance_spec(read_document(call.arguments[0]))))
     id = read(result.get("id", NULL))
@@ -193,17 +196,17 @@ def instance_describe(call: Call) -> None:
 
 
 def instance_destroy(call: Call) -> None:
-    """Have an instance destroyed. The plugin says whether it was there: one that it can't list may be there too."""
+    """Destroy an instance without checking the list first: an unlisted instance may still exist."""
     wanted = call.arguments[0]
     call.plugin("Instance").call("Destroy", ("Instance", string(wanted)))
     say(f"destroyed {wanted}")
 
 
-# --- `infrakit plugin ls`.
+# --- plugin
 
 
 def plugin_ls(call: Call) -> None:
-    """Print every plugin that the folder knows; whether they answer is not asked."""
+    """List the plugins in the folder without contacting them."""
     found = list_plugins(call.log)
     if call.flags["json"]:
         rows = [f'{{"Name":{string(one.name)},"Listen":{string(one.address)}}}' for one in found]
