@@ -1,4 +1,4 @@
-"""Docker Engine objects: container, service, task, node, cluster."""
+"""Docker Engine objects, clusters and platforms. Field names follow the Engine API."""
 
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -6,16 +6,15 @@ from enum import StrEnum
 
 from skep.model.json import JsonObject
 
-# --- What a Docker Engine tells and takes, as far as skep looks at it. Field names follow the Engine API.
-
 
 @dataclass(frozen=True, slots=True)
 class EngineInfo:
     """GET /info, which works on every node and needs no quorum (semantics.md 5.2).
 
-    `swarm_state`: inactive, pending, active, error or locked. `control` is True on a manager that has a quorum.
-    `labels` are the engine's own; `classic`: it is a classic Swarm manager, which answers for many engines (5.4), and
-    `nodes` are those, by name, with whether it reaches them. `managers`: how many its Swarm has, as far as it knows.
+    swarm_state: inactive, pending, active, error or locked.
+    control: the engine is a manager that has a quorum.
+    classic: the engine is a classic Swarm manager. `nodes` then lists its engines as (name, reachable).
+    managers: the last known number of managers in its Swarm.
     """
 
     id: str
@@ -49,7 +48,7 @@ class JoinTokens:
 
 @dataclass(frozen=True, slots=True)
 class SwarmLabels:
-    """The labels of a Swarm itself, and the version of the Swarm's object that has them."""
+    """A Swarm's own labels, and the version of the Swarm object."""
 
     version: int
     labels: Mapping[str, str]
@@ -83,9 +82,11 @@ class Node:
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A Swarm service; `spec` is the live spec as the engine gives it. `update_state` is empty before any update, and
-    `update_began_s` 0. `template` is a hash of what its tasks are to be made from, their placement left out, for that
-    alone makes no new ones (semantics.md W39); empty where that is not known. `placement` is a hash of that."""
+    """A Swarm service with its live `spec`. Before the first update, `update_state` is empty and `update_began_s` 0.
+
+    `template` hashes the task template, and is empty if unknown. `placement` is hashed separately, because a change of
+    placement alone replaces no tasks (W39).
+    """
 
     id: str
     version: int
@@ -101,16 +102,16 @@ class Service:
 
 
 BY_ITSELF = frozenset({"complete", "failed", "rejected"})
-"""States of tasks that have ended, and that nobody stopped."""
+"""States of tasks that ended without being stopped."""
 
 LIVE = frozenset({"running", "ready"})
-"""Desired states of tasks that are to run now, or when the delay after the end of the one before is over."""
+"""Desired states of tasks that should run now or after the restart delay."""
 
 
 @dataclass(frozen=True, slots=True)
 class Task:
-    """A task of a service. `ports` are (published, target) pairs of host mode; it has its state since `since_s`.
-    `template` and `placement` are those of the service when it was made."""
+    """A task of a service, in its current state since `since_s`. `ports` are host-mode (published, target) pairs.
+    `template` and `placement` are the service's hashes from when the task was created."""
 
     id: str
     service_id: str
@@ -130,19 +131,20 @@ class Task:
 
     @property
     def runs(self) -> bool:
-        """Whether it does, and shall."""
+        """Whether both the actual and the desired state are running."""
         return self.state == "running" and self.desired_state == "running"
 
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """A line of GET /containers/json, or the same of an inspected one.
+    """A container from GET /containers/json or from an inspect call.
 
-    `state`: created, running, paused, restarting, removing, exited, dead; unknown behind a classic Swarm manager that
-    does not reach its engine. `health`: healthy, unhealthy, starting, or
-    empty without a health check. `exit_code` is None while it runs and where nobody knows it. `ports` are (published,
-    target, protocol). `node`: where it is behind a classic Swarm manager, else empty. `image` is the name that it was
-    made with, `image_id` what that meant then.
+    state: created, running, paused, restarting, removing, exited or dead; unknown if classic Swarm cannot reach it.
+    health: healthy, unhealthy or starting; empty without a health check.
+    exit_code: None while running, or if unknown.
+    ports: (published, target, protocol).
+    node: its engine in a classic Swarm, otherwise empty.
+    image, image_id: the image's name and ID at creation.
     """
 
     id: str
@@ -162,7 +164,7 @@ class Container:
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """An image that an engine holds. `digests` are `name@sha256:…`, empty for one that came from no registry."""
+    """An image on an engine. `digests` are `name@sha256:…`; a local-only image has none."""
 
     id: str
     digests: tuple[str, ...] = ()
@@ -170,7 +172,7 @@ class Image:
 
 @dataclass(frozen=True, slots=True)
 class ContainerOrigin:
-    """What a container was made from: itself as GET /containers/ID/json tells it, and the Config of its image."""
+    """The response of GET /containers/ID/json, and the Config of the container's image."""
 
     container: JsonObject
     image: JsonObject
@@ -207,19 +209,19 @@ class EngineEvent:
     attributes: Mapping[str, str]
 
 
-# --- Clusters that the settings name: where they are reached, and what their engines turned out to be.
+# --- Clusters from the settings
 
 
 class ClusterKind(StrEnum):
-    """What an endpoint, or all endpoints of a cluster, are."""
+    """The kind of an endpoint, or of a whole cluster."""
 
     UNKNOWN = "unknown"
-    """Nobody has answered yet."""
+    """No endpoint has responded yet."""
     ENGINE = "engine"
     SWARM = "swarm"
     """Managers of one Swarm in Swarm mode."""
     WORKER = "worker"
-    """A worker of a Swarm: it takes no services, and its containers are the Swarm's."""
+    """A Swarm worker. It accepts no services, and Swarm manages its containers."""
     CLASSIC = "classic"
     """A classic Swarm manager (semantics.md 5.4)."""
     MIXED = "mixed"
@@ -228,7 +230,7 @@ class ClusterKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class StaticCluster:
-    """A cluster of the settings. `endpoints` are URLs that `Engines` knows the way to, TLS files and all."""
+    """A cluster from the settings. `Engines` resolves each endpoint URL, including its TLS files."""
 
     name: str
     endpoints: tuple[str, ...]
@@ -239,11 +241,11 @@ class StaticCluster:
 
 @dataclass(frozen=True, slots=True)
 class TlsFiles:
-    """Paths of the PEM files that a connection takes.
+    """Paths of the PEM files for a connection.
 
-    ca: who may have signed the engine's certificate; empty for those that this host trusts. cert and key: the client's
-    own; both empty for none. verify: False only where docker's own client was told not to look at the engine's
-    certificate.
+    ca: the CAs trusted for the engine's certificate; empty for the host's trust store.
+    cert, key: the client certificate; both empty for none.
+    verify: False only if the Docker client is configured to skip verification.
     """
 
     ca: str = ""
@@ -254,12 +256,13 @@ class TlsFiles:
 
 @dataclass(frozen=True, slots=True)
 class EngineState:
-    """What is known of one endpoint of a cluster.
+    """The known state of one endpoint of a cluster.
 
-    `source` is its name within the cluster, unique there, the same after a restart, and what members carry as their
-    source: the host of the URL where that is unique, else the URL. `answers`: the last call got through; `lost` is
-    semantics.md W35. `error` is why it does not answer, in words. `heard`: it has answered since this process began.
-    `nodes`: of a classic Swarm manager, the engines behind it, and whether it reaches them.
+    source: its stable, unique name in the cluster, as in `Member.source`: the URL's host if unique, else the URL.
+    answers: the last call succeeded. Otherwise `error` has the reason.
+    heard: it has responded since this process started.
+    lost: unreachable for so long that its containers are replaced (W35).
+    nodes: a classic Swarm manager's engines, as (name, reachable).
     """
 
     source: str
@@ -283,7 +286,7 @@ class EngineState:
 
 @dataclass(frozen=True, slots=True)
 class ClusterSight:
-    """A cluster of the settings as it is known now. `partitioned` is semantics.md W36."""
+    """The known state of a cluster from the settings. `partitioned`: a network partition is suspected (W36)."""
 
     name: str
     kind: ClusterKind
@@ -291,33 +294,31 @@ class ClusterSight:
     partitioned: bool = False
 
 
-# --- Platforms: what an image is made for, and which hosts run it. Written as images write them: `linux/amd64`.
-#
-# Kernels have names of their own for an architecture, and with them GET /info and the nodes of a Swarm.
+# --- Platforms
 
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386", "i386": "386"}
-"""What kernels say, in the words of images. The usual one of several comes first."""
+"""Maps kernel names, which GET /info and Swarm nodes report, to image names. The most common name comes first."""
 
 _ALSO_ON = {"arm": ("armv7l", "armv6l", "armv8l", "arm64"), "386": ("i686", "i386", "amd64")}
-"""Architectures whose images run on more than one: a Swarm compares names, and knows only those of amd64 and arm64."""
+"""Image architectures that run on several hosts. Swarm compares names, and has aliases only for amd64 and arm64."""
 
 UNKNOWN_PLATFORM = "unknown"
-"""The platform of what is no image, such as where it was built from."""
+"""The platform of manifest entries that are not images, such as build attestations."""
 
 
 def architecture(name: str) -> str:
-    """By the name that images have for it."""
+    """Normalise an architecture to the name that images use."""
     return ARCHITECTURES.get(name.lower(), name.lower())
 
 
 def platform(os_type: str, architecture: str) -> str:
-    """Both in one word; empty where either is not known."""
+    """A platform such as `linux/amd64`; empty if either part is unknown."""
     known = os_type not in ("", UNKNOWN_PLATFORM) and architecture not in ("", UNKNOWN_PLATFORM)
     return f"{os_type}/{architecture}".lower() if known else ""
 
 
 def hosts_for(platforms: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Operating system and architecture of all that run an image for these."""
+    """The (operating system, architecture) of every host that can run one of these platforms."""
     for one in platforms:
         os_type, _, made_for = one.partition("/")
         for name in _ALSO_ON.get(made_for, (made_for,)):
@@ -325,7 +326,7 @@ def hosts_for(platforms: Collection[str]) -> Iterator[tuple[str, str]]:
 
 
 def runs_on(platforms: Collection[str], os_type: str, kernel: str) -> bool:
-    """Whether a host does. Where nobody knows what an image is made for, or what the host is, it may."""
+    """Whether a host can run an image. True if the platform of either is unknown."""
     if not platforms or not os_type or not kernel:
         return True
     here = os_type.lower(), architecture(kernel)

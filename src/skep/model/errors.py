@@ -1,27 +1,27 @@
-"""Errors named after what the one who catches them should do."""
+"""Error types, distinguished by how the caller should react."""
 
 from dataclasses import dataclass
 
 TEXT_MAX = 4000
-"""Characters of somebody else's error that are told: more than an engine, a registry or a plugin says of one thing."""
+"""Longest external error text shown, in characters. Normal errors of engines, registries and plugins are shorter."""
 
 
 def shortened(text: str, most: int = TEXT_MAX) -> str:
-    """`text` in bounds. Of a longer one the head says what failed, and the end, as a program's last words do, why."""
+    """Cut the middle out of a long text. The start usually says what failed, and the end says why."""
     head = most // 5
     return text if len(text) <= most else f"{text[:head]}…{text[head + 1 - most :]}"
 
 
 class SkepError(Exception):
-    """The root of all errors that skep raises on purpose; its text is fit for a user."""
+    """Base class of all expected errors. The message is written for users."""
 
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One thing that is wrong with what a user wrote.
+    """One error in the user's input.
 
-    `path` is dotted with the field names as documented (`Properties.Allocation.Size`), empty for a whole
-    document; `file` is what the user called it (`standard input` for `-`); `line` counts from 1, 0 is unknown.
+    `path` uses the documented field names (`Properties.Allocation.Size`), and is empty for a whole document. `file` is
+    the name that the user gave (`standard input` for `-`). `line` counts from 1; 0 is unknown.
     """
 
     message: str
@@ -35,7 +35,7 @@ class Fault:
 
 
 class InvalidError(SkepError):
-    """The user mends it: everything that is wrong with the input, at once. Nothing was changed."""
+    """The input is invalid. Lists all faults together. Nothing was changed."""
 
     def __init__(self, faults: tuple[Fault, ...] | list[Fault]) -> None:
         self.faults = tuple(faults)
@@ -43,39 +43,39 @@ class InvalidError(SkepError):
 
 
 class RefusedError(SkepError):
-    """The user decides: the request is well-formed, and carrying it out would do harm. Nothing was changed."""
+    """The request is valid but would do harm. Nothing was changed."""
 
 
 class NotFoundError(SkepError):
-    """The user mends it: what was named does not exist."""
+    """The named object does not exist."""
 
 
 class ConflictError(SkepError):
-    """Read again: what was to be written has changed since it was read."""
+    """The object has changed since it was read. Read it again."""
 
 
 class UnavailableError(SkepError):
-    """Retry later: the other side did not answer, or said that it can't now. Whether it acted is unknown."""
+    """The other side is unreachable or temporarily failing. The outcome is unknown; retry later."""
 
 
 class NotReadyError(SkepError):
-    """Retry later: something that this waits for is not there yet. Nothing was done, nothing has failed."""
+    """A prerequisite is not ready. Nothing was done, and this is no failure; retry later."""
 
 
 class RejectedError(SkepError):
-    """Permanent until something changes: the other side understood and refused, in its own words."""
+    """The other side refused, with this message. A retry helps only after something has changed."""
 
 
 class SpecRefusedError(RejectedError):
-    """Permanent until the spec changes: a cluster will never take it, and these are its words. Nothing was changed."""
+    """The cluster will never accept this spec. Carries the cluster's message. Nothing was changed."""
 
 
 class MadeAnewError(SpecRefusedError):
-    """Remove it and create it: the cluster takes the spec, but not for what is there. Nothing was changed."""
+    """The cluster accepts this spec only for a new object: remove the old one first. Nothing was changed."""
 
 
 class NoImageError(RejectedError):
-    """Elsewhere, or later: an engine could not get an image, and these are its registry's words. Nothing was made."""
+    """An image pull failed, with the registry's message. Nothing was created; retry later or elsewhere."""
 
 
 class StaleTermError(SkepError):
@@ -83,4 +83,4 @@ class StaleTermError(SkepError):
 
 
 class BugError(SkepError):
-    """Our bug: a promise of the core would have been broken. Nothing was done."""
+    """A bug in skep would have broken an invariant. Nothing was done."""

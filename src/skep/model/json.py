@@ -1,4 +1,4 @@
-"""JSON as values, and JSON as the text that somebody wrote."""
+"""Types for parsed and raw JSON."""
 
 from collections.abc import Mapping, Sequence
 from typing import NewType
@@ -7,6 +7,6 @@ Json = None | bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"]
 JsonObject = Mapping[str, Json]
 
 RawJson = NewType("RawJson", bytes)
-"""One JSON value as UTF-8 text without white space around it, its numbers and its key order as written."""
+"""One JSON value as UTF-8 text without surrounding white space. Numbers and key order stay as written."""
 
 NULL = RawJson(b"null")

@@ -1,4 +1,4 @@
-"""What group, instance and flavor plugins exchange: InfraKit's objects (infrakit-compat.md 2.4) as values."""
+"""The InfraKit objects that group, instance and flavor plugins exchange (infrakit-compat.md 2.4)."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -12,7 +12,7 @@ NO_TAGS: Mapping[str, str] = MappingProxyType({})
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """Something outside the machine that it is given, such as a disk; instance plugins know the types."""
+    """An external resource attached to a machine, such as a disk. Instance plugins define the types."""
 
     id: str
     type: str
@@ -20,7 +20,7 @@ class Attachment:
 
 @dataclass(frozen=True, slots=True)
 class InstanceSpec:
-    """What an instance plugin is asked to make. `init` is a shell script and may hold a join token."""
+    """The machine that an instance plugin should create. `init` is a shell script and may hold a join token."""
 
     properties: RawJson = NULL
     tags: Mapping[str, str] = field(default_factory=lambda: NO_TAGS)
@@ -31,9 +31,9 @@ class InstanceSpec:
 
 @dataclass(frozen=True, slots=True)
 class InstanceDescription:
-    """What an instance plugin says of a machine. Plugins that know no more than InfraKit's say RUNNING.
+    """A machine as its instance plugin reports it. InfraKit plugins always report RUNNING.
 
-    `votes`: of a manager without a machine, which a flavor tells of: it is still in the raft.
+    `votes` is set by the flavor for a manager whose machine is gone: whether it is still a Raft member.
     """
 
     id: str
@@ -47,9 +47,9 @@ class InstanceDescription:
 
 @dataclass(frozen=True, slots=True)
 class MemberHealth:
-    """What a flavor says of a machine; `leader` is True for a Swarm's leading manager.
+    """A machine's health as its flavor reports it. `leader` marks a Swarm's leading manager.
 
-    `dropped`: a manager that is down, and that its Swarm goes on without: it is replaced at once.
+    `dropped` marks a manager that is down and that its Swarm has dropped. It is replaced at once.
     """
 
     health: Health
@@ -60,9 +60,9 @@ class MemberHealth:
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """What machines with these flavor properties are, and of which cluster; an empty name means the only one.
+    """The Swarm role and cluster of a group's machines. An empty `cluster` means the only one.
 
-    `elsewhere`: workers of a Swarm that is no cluster of ours.
+    `elsewhere` marks workers of a Swarm that is not one of skep's clusters.
     """
 
     role: Role
@@ -80,9 +80,9 @@ class CommittedGroup:
 
 @dataclass(frozen=True, slots=True)
 class GroupDescription:
-    """The machines of a group as its instance plugin lists them. `converged`: all are there, current and healthy.
+    """A group's machines as its instance plugin lists them. `converged`: all exist, up to date and healthy.
 
-    `error`: what went wrong last and is not mended yet; empty where nothing did, and from InfraKit's programs.
+    `error` is the last unresolved error. InfraKit's programs leave it empty.
     """
 
     instances: tuple[InstanceDescription, ...] = ()

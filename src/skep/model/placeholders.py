@@ -1,7 +1,7 @@
-"""What variables and mounts say of where they are: the same few placeholders on a Swarm and on plain Engines.
+"""Placeholders in variables and mounts, which work alike on a Swarm and on plain Engines.
 
-A Swarm takes these texts for templates of Go: it would replace more, and refuses for good what is none. All that is not
-named here arrives as it is written.
+Swarm treats these values as Go templates: it expands more names and rejects invalid templates. skep therefore escapes
+everything except the placeholders listed here.
 """
 
 import re
@@ -12,7 +12,7 @@ OF_NODES = frozenset({NODE_NAME, NODE_ID})
 WORKLOAD, NUMBER = "Service.Name", "Task.Slot"
 
 _BRACES = '{{"{{"}}'
-"""Two braces to a template, and to people who need a placeholder itself."""
+"""The Go template for two literal braces. Users write it to escape a placeholder."""
 
 _EXAMPLES = {NODE_NAME: "node-1", NODE_ID: "1", WORKLOAD: "web", NUMBER: "1"}
 
@@ -21,20 +21,20 @@ _PART = re.compile(rf'{{{{ *(?:\.({_NAMES})|"{{{{") *}}}}|{{{{')
 
 
 def for_swarm(text: str) -> str:
-    """The template that gives what is written."""
+    """Escape a text as a Go template, keeping its placeholders."""
     return _PART.sub(lambda part: _BRACES if part[0] == "{{" else part[0], text)
 
 
 def filled(text: str, values: Mapping[str, str]) -> str:
-    """The same without a Swarm. A placeholder whose value is not known stays."""
+    """Expand placeholders as Swarm would. Those without a value stay."""
     return _PART.sub(lambda part: values.get(part[1], part[0]) if part[1] else "{{", text)
 
 
 def example(text: str) -> str:
-    """What may become of it somewhere."""
+    """Expand placeholders with sample values."""
     return filled(text, _EXAMPLES)
 
 
 def asked_for(text: str) -> frozenset[str]:
-    """The placeholders in it."""
+    """The names of the placeholders in a text."""
     return frozenset(part[1] for part in _PART.finditer(text) if part[1])

@@ -1,4 +1,4 @@
-"""What shall be done, and why: the value that the dry run, the executor and the explanation share."""
+"""Plans, actions and notes. Dry runs, execution and messages all use the same plan."""
 
 from dataclasses import dataclass
 from enum import StrEnum
@@ -7,7 +7,7 @@ from skep.model.spec import Key
 
 
 class Reason(StrEnum):
-    """Why an action is taken: a closed list."""
+    """The reason for an action."""
 
     MISSING = "Missing"
     DEAD = "Dead"
@@ -21,18 +21,18 @@ class Reason(StrEnum):
 
 
 class ActionKind(StrEnum):
-    """What can be done to a member: a closed list."""
+    """The actions that can be taken on a member."""
 
     CREATE = "create"
     ADOPT = "adopt"
     START = "start"
     STOP = "stop"
-    """Let it serve no more, and keep it for its logs."""
+    """Stop a container and keep it for its logs."""
     UPDATE = "update"
     DRAIN = "drain"
-    """Remove with care: drain, wait, demote, remove from the cluster, destroy."""
+    """Remove gracefully: drain, wait, demote, remove from the cluster, destroy."""
     DESTROY = "destroy"
-    """Remove what serves nobody any more: remove from the cluster, destroy."""
+    """Remove a member that is not running: remove from the cluster, destroy."""
 
 
 REMOVALS = frozenset({ActionKind.DRAIN, ActionKind.DESTROY})
@@ -40,10 +40,11 @@ REMOVALS = frozenset({ActionKind.DRAIN, ActionKind.DESTROY})
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """One act on one member, or on the slot to be filled (None for cattle and for members without one).
+    """One action on a member, or on a slot to fill. `slot` is None for members without one.
 
-    `detail` says what differs, for updates. `source` is where it is to be made, or lives; empty where there is no
-    choice. `fingerprint`: of a creation, the settled template that it is made of; empty for what is desired.
+    detail: the differences that an update fixes.
+    source: the engine of a numbered member, otherwise empty.
+    fingerprint: set if a creation uses the settled template instead of the desired one.
     """
 
     kind: ActionKind
@@ -56,7 +57,7 @@ class Action:
 
 
 class NoteKind(StrEnum):
-    """What the planner left undone, and why: a closed list that becomes conditions."""
+    """The reasons why the planner leaves work undone. Notes become conditions."""
 
     HELD = "Held"
     WAITING_FOR_QUORUM = "WaitingForQuorum"
@@ -77,9 +78,9 @@ class NoteKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """One thing left undone. `subject` is a member, slot or source, empty for the whole key; `detail` is in words.
+    """Work left undone. `subject` is a member, slot or source, or empty for the whole object. `detail` is for users.
 
-    `retry_s`: when it will be tried again, on the planner's clock; 0 where that is not known.
+    `retry_s` is the retry time on the planner's clock; 0 if unknown.
     """
 
     kind: NoteKind
@@ -90,9 +91,9 @@ class Note:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The actions for one turn of a key, in order; any prefix may be carried out.
+    """The actions of one reconcile, in order. Any prefix is safe to run.
 
-    `recheck_after_s` is when the answer may change by time alone; None when only an event can change it.
+    `recheck_after_s` is the delay until the next reconcile; None if only an event can change the plan.
     """
 
     key: Key

@@ -1,4 +1,4 @@
-"""What people want: groups of machines and workloads, parsed and complete."""
+"""Parsed specs of groups and workloads, with defaults filled in."""
 
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -8,7 +8,7 @@ from skep.model.json import NULL, RawJson
 
 
 class Kind(StrEnum):
-    """The kinds of keys that a controller works on."""
+    """The kinds of objects."""
 
     GROUP = "group"
     WORKLOAD = "workload"
@@ -16,7 +16,7 @@ class Kind(StrEnum):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Key:
-    """What a worker works on, one at a time: `group/workers`, `workload/web`."""
+    """An object's kind and name: `group/workers`, `workload/web`."""
 
     kind: Kind
     name: str
@@ -26,16 +26,16 @@ class Key:
 
     @classmethod
     def parse(cls, text: str) -> "Key":
-        """The key that was printed as `text`; ValueError where it is none."""
+        """Parse `kind/name`. Raises ValueError for an unknown kind."""
         kind, _, name = text.partition("/")
         return cls(Kind(kind), name)
 
 
 @dataclass(frozen=True, slots=True)
 class Allocation:
-    """How many members a group has: `size` without names (cattle), or one for each of `logical_ids` (pets).
+    """A group's members: either `size` unnamed machines (cattle), or one for each of `logical_ids` (pets).
 
-    Exactly one is meant: with logical IDs, `size` is 0 on the wire and their number in the planner.
+    With logical IDs, `size` is 0 on the wire and their number in the planner.
     """
 
     size: int = 0
@@ -56,9 +56,9 @@ class PluginRef:
 
 @dataclass(frozen=True, slots=True)
 class Updating:
-    """How a group moves to a new spec. None means the default for its kind (semantics.md N7, N35).
+    """A group's rollout settings. None selects the default for its kind (N7, N35).
 
-    `max_surge` more members than asked for and `max_unavailable` fewer, in members, during a roll.
+    A rollout may have `max_surge` more members than desired, and `max_unavailable` fewer.
     """
 
     max_surge: int | None = None
@@ -66,11 +66,11 @@ class Updating:
 
 
 Amount = int | str
-"""A number of members, or a percentage of how many are wanted: `25%`."""
+"""A number of members, or a percentage of the desired count: `25%`."""
 
 
 def share(amount: Amount, count: int, *, up: bool) -> int:
-    """The members that an amount means where `count` are wanted, rounded up or down (semantics.md W41)."""
+    """Convert an amount to a number of members out of `count`, rounded up or down (W41)."""
     if isinstance(amount, int):
         return amount
     hundredths = int(amount[:-1]) * count
@@ -82,11 +82,11 @@ FailureAction = Literal["pause", "rollback", "continue"]
 
 @dataclass(frozen=True, slots=True)
 class Rolling:
-    """How a workload moves to a new template. None is the default of where it runs (semantics.md W41, W44).
+    """A workload's rollout settings. None selects the default for its kind of cluster (W41, W44).
 
-    Amounts are kept as written, so that a percentage follows the count. `progress_deadline_s` 0: nothing is ever late
-    (W46). `failure_action` is what becomes of a roll that fails: more than `failure_ratio_max` (0 to 1) of what is to
-    be replaced failed, or it is late (W47).
+    Amounts stay as written, so that a percentage follows the count. `failure_action` applies if more than
+    `failure_ratio_max` (0 to 1) of the replacements fail, or after `progress_deadline_s` (0: never) without progress
+    (W46, W47).
     """
 
     max_surge: Amount | None = None
@@ -99,9 +99,9 @@ class Rolling:
 
 @dataclass(frozen=True, slots=True)
 class GroupSpec:
-    """A group of machines, as InfraKit writes it, with what skep adds.
+    """A group of machines: InfraKit's spec with skep's extensions.
 
-    `images` are names on this host's engine that each machine shall hold; not part of the hash.
+    `images` are copied from this host's engine to each machine. They are not part of the hash.
     """
 
     id: str
@@ -149,9 +149,9 @@ class Resources:
 
 @dataclass(frozen=True, slots=True)
 class HealthCheck:
-    """Docker's health check; 0 takes the engine's default (semantics.md W37).
+    """Docker's health check; 0 selects the engine's default (W37).
 
-    `test` is what Docker takes: `("CMD", …)`, `("CMD-SHELL", line)` or `("NONE",)`.
+    `test` has Docker's form: `("CMD", …)`, `("CMD-SHELL", line)` or `("NONE",)`.
     """
 
     test: tuple[str, ...]
@@ -174,10 +174,10 @@ class FileRef:
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """How often a container that ended is made anew (semantics.md W38). `attempts_max` 0 is without end.
+    """The policy for replacing exited containers. `attempts_max` 0 means no limit (W38).
 
-    A container that runs for `window_s` ends the count. With `policy` never it is a job: what ends with 0 is complete
-    and is not made again, and what fails is made anew only if `attempts_max` allows more than one try (W54).
+    The count resets after a container has run for `window_s`. `policy` never makes the workload a job: exit code 0
+    completes a replica, and a failed one is replaced only if `attempts_max` is above 1 (W54).
     """
 
     attempts_max: int = 0
@@ -191,9 +191,9 @@ class Restart:
 
 @dataclass(frozen=True, slots=True)
 class Device:
-    """A device of the engine's host (`source`), as it is called in the container; `permissions` are some of `rwm`.
+    """A host device (`source`) and its path in the container. A folder stands for all devices in it.
 
-    Read, write, and mknod: to make device files of its kind. A folder stands for all devices in it.
+    `permissions` is a subset of `rwm`: read, write and mknod.
     """
 
     source: str
@@ -203,9 +203,9 @@ class Device:
 
 @dataclass(frozen=True, slots=True)
 class Gpus:
-    """GPUs that the engine chooses, `count` of them or -1 for all; or, where `count` is 0, those of `ids`.
+    """A GPU request: any `count` GPUs (-1 for all), or the given `ids` if `count` is 0.
 
-    `driver` is empty for whichever the engine has. `capabilities` are asked for besides `gpu` itself.
+    An empty `driver` lets the engine choose. `capabilities` are requested in addition to `gpu`.
     """
 
     count: int = 0

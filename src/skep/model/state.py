@@ -1,4 +1,7 @@
-"""Desired state, observed members, ledger and record (split in two when it grows)."""
+"""The planner's inputs (desired state, observed members, ledger) and the stored records.
+
+Records are stored under their field names, so renaming a field breaks existing state.
+"""
 
 import math
 from dataclasses import dataclass
@@ -8,82 +11,31 @@ from typing import Literal
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.spec import Key
 
-# --- What is remembered of members that have ended, so that each end is news once.
-
-
-@dataclass(frozen=True, slots=True)
-class Ended:
-    """What had ended on a source at the last look (semantics.md W30, W47): nothing of it is news any more.
-
-    `members`: what their IDs begin with. `heard` is false until the source was listed in this generation: what it shows
-    first ended before that began, for all that anybody knows. EVERYTHING stands for sources that are not named here.
-    """
-
-    source: str
-    members: tuple[str, ...] = ()
-    heard: bool = True
-
-
-# --- What is remembered of how a roll comes on.
-
-
-@dataclass(frozen=True, slots=True)
-class Progress:
-    """How close a generation has come to what it asks for, and when it last came closer, on the planner's clock (W46).
-
-    The most that were `updated` and `available`, and the fewest `outdated`. `complete`: it was there once, and what
-    befalls it later is no matter of its roll. `to_replace`: how many were outdated when it began; where numbered
-    members are to follow another template than the last that all followed, also those that were missing, and all that
-    are wanted where neither was.
-    """
-
-    generation: int
-    updated: int
-    outdated: int
-    available: int
-    since_s: float
-    complete: bool = False
-    to_replace: int = 0
-
-
-# --- What is remembered of a source on which members of a key failed.
-
-
-@dataclass(frozen=True, slots=True)
-class Setbacks:
-    """When the last of them failed there (semantics.md W34): five at most, oldest first, on the planner's clock."""
-
-    source: str
-    at_s: tuple[float, ...]
-
-
-# --- What was seen, what was asked of the planner, and what has to be remembered.
-
 EVERYTHING = "every source"
-"""In `Observed.silent`: nothing at all is known. No engine has a name with a space."""
+"""In `Observed.silent`: the members could not be listed. Engine names have no spaces, so this cannot clash."""
 
 HEALTH = "every health"
 """In `Observed.silent`: the members are known, their health is not."""
 
 
 class Life(StrEnum):
-    """What a member's own plugin says of it. Unknown is not absent."""
+    """A member's lifecycle state, as its source reports it. Unknown does not mean absent."""
 
     PENDING = "pending"
-    """Being made, or starting: it exists and does not serve yet."""
+    """Being created or starting."""
     RUNNING = "running"
     STOPPED = "stopped"
-    """It does not run, its disk is there: it can be started."""
+    """Not running, but can be started with its disk."""
     DEAD = "dead"
-    """It ran and has ended, and is not started again; kept for its logs until the next one of its slot ends."""
+    """Exited and never restarted. Kept for its logs until the next container in its slot exits."""
     GONE = "gone"
-    """The machine does not exist any more; only its membership elsewhere does (a node in the Swarm)."""
+    """The machine no longer exists, but its Swarm node does."""
     UNKNOWN = "unknown"
-    """Its source did not answer: present until the source is declared lost."""
+    """The source is unreachable. The member counts as present until the source is declared lost."""
 
 
 class Health(StrEnum):
-    """What its flavor or engine says of a member that runs."""
+    """A running member's health, as its flavor or engine reports it."""
 
     UNKNOWN = "unknown"
     HEALTHY = "healthy"
@@ -91,7 +43,7 @@ class Health(StrEnum):
 
 
 class Role(StrEnum):
-    """What a group's machines are in a Swarm."""
+    """The Swarm role of a group's machines."""
 
     MANAGER = "manager"
     WORKER = "worker"
@@ -101,16 +53,17 @@ class Role(StrEnum):
 class Member:
     """A machine in a group, a container of a workload, or a Swarm service.
 
-    `slot` is None for cattle. `request` is the ledger's ID under which it was created, empty if not ours.
-    `sick_s` counts seconds without a break in which it was not healthy, 0 while it is; `well_s` those in which it was.
-    `source` is what told of it (an engine's name); it can be silent apart from others.
-    `drift` names what differs from the spec and can be mended in place, empty when nothing does.
-    `rolled_back` means that the cluster itself undid or paused the last change.
-    `running` of `wanted` replicas serve; a machine is one of one. `updated` of a service's run the newest template.
-    `foreign`: not made by skep, and listed only because its adoption was asked for.
-    `completed` of a job's containers ended by themselves as they should, and `failed` did not and are given up; of a
-    service those replicas have `failed` that used up their tries. `trouble`: of what kind its tasks' errors are.
-    `votes`: a manager that has ended counts for its Swarm's majority until it has left the raft.
+    slot: the logical ID or replica number; None for cattle.
+    source: the engine that reported it. Each source can be unreachable on its own.
+    request: the ledger ID of its creation; empty if skep did not create it.
+    sick_s, well_s: consecutive seconds not healthy, and healthy.
+    drift: differences from the spec that can be repaired in place.
+    rolled_back: the cluster itself rolled back or paused the last update.
+    running, wanted, updated: replicas that are available, desired, and up to date. A machine is one of one.
+    foreign: not created by skep, and listed only for adoption.
+    completed, failed: a job's successful containers, and replicas that have used up their attempts.
+    trouble: the kind of its tasks' errors.
+    votes: a dead manager counts towards the quorum until it is removed from Raft.
     """
 
     id: str
@@ -144,17 +97,16 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All members of a key at one moment. `silent` names the sources that did not answer.
+    """All members of an object at one moment.
 
-    EVERYTHING in `silent` means that nothing is known, not even who is missing; HEALTH that members were listed
-    and nobody could say how they are. Members of any other silent source are listed as last seen, with life UNKNOWN
-    unless they had ended.
-    unlisted: silent sources that were never heard, so that any member that is missed may live there.
-    lost: sources that were silent for so long that their members count as absent (semantics.md W35); not in `silent`.
-    partitioned: so many sources fell silent that our own network is the likelier fault; none is declared lost (W36).
-    why: what is wrong with those that are silent, in words; empty where that is not known.
-    beside: what bears the name, runs and is nobody's, and what to do about it, in words; empty where nothing does.
-    heard_s: for how long skep has been there and heard of them, moments left out.
+    silent: unreachable sources, or EVERYTHING or HEALTH. Members of an unreachable source are listed as last seen, with
+        life UNKNOWN unless they had exited.
+    unlisted: sources without a reliable list, which may hold any missing member.
+    lost: sources unreachable for so long that their members count as absent. They are not in `silent` (W35).
+    partitioned: so many sources are unreachable that a network partition is assumed. None is declared lost (W36).
+    why: the errors of the unreachable sources, if known.
+    beside: a message about unmanaged containers that have the object's name, if any.
+    heard_s: how long skep has been observing the object, ignoring short outages.
     """
 
     members: tuple[Member, ...] = ()
@@ -173,19 +125,17 @@ class Observed:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """How far the planner may go at once, in members and seconds.
+    """The planner's limits, in members and seconds.
 
-    parallel: creations in flight of one key (semantics.md N39: about 10 joins; InfraKit's G12 had no limit).
-    unhealthy_after_s: a member is replaced after this long (N27, 5 min).
-    startup_s: a member that never became healthy is replaced after this long (N27, 600 s).
-    start_attempts: a stopped member that is not a manager is replaced after this many failed starts.
-    restarts_max: a slot whose members ended this often is left empty until the spec changes (W38); 0 is no limit.
-    restart_window_s: a member that was well for so long ends the count (W30: 10 min).
-    min_ready_s: a numbered member counts as available after it was well for so long (W44). None: as soon as it is well,
-    but in a roll it proves itself for a moment (`rollout.PROVEN_S`).
-    progress_s: a key that comes no closer to its newest spec for so long is told to be late (W46); 0 is never.
-    failure_action: what becomes of a roll that fails (W47); empty where it just goes on. It fails if more than
-    `failure_ratio_max` of the members that it replaces failed, or if it is late.
+    parallel: most creations in flight for one object (N39; InfraKit had no limit, G12).
+    unhealthy_after_s: an unhealthy member is replaced after this long (N27).
+    startup_s: a member that never became healthy is replaced after this long (N27).
+    start_attempts: a stopped member, unless a manager, is replaced after this many failed starts.
+    restarts_max: after this many exits, a slot stays empty until the spec changes; 0 is no limit (W38).
+    restart_window_s: healthy time that resets the exit count (W30).
+    min_ready_s: healthy time until a numbered member is available. None: 0, or `PROVEN_S` in a rollout (W44).
+    progress_s: a rollout is overdue after this long without progress; 0 is never (W46).
+    failure_action: applies if a rollout is overdue or exceeds `failure_ratio_max`; empty to continue (W47).
     """
 
     parallel: int = 10
@@ -202,32 +152,32 @@ class Limits:
 
 @dataclass(frozen=True, slots=True)
 class Desired:
-    """What a key's members shall be: all that the planner needs of a spec.
+    """The desired state of an object's members: the part of a spec that the planner needs.
 
-    slots: the names of pets; None for cattle, of which there are `size`.
-    fingerprint: of the whole template; replace_sha: of only what needs a new member (empty: fingerprint alone).
+    slots: the logical IDs of pets; None for `size` cattle or numbered members.
+    fingerprint: hash of the template. `replace_sha`, if set, covers only the parts that require a new member.
+    max_unavailable: for managers, more than 0 waives the spare manager of the quorum rules (N4).
     in_place: an outdated member is updated, not replaced (a Swarm service).
-    role: MANAGER makes it a quorum. removed: nothing shall be left.
-    formed: the cluster of a manager group exists, so that losing its majority would lose something.
-    max_unavailable of a manager group: 0 leaves it to the quorum rules, more is the user's explicit word (N4).
-    hold: why nothing may be created now (no cluster yet, workers still there), or empty. refused: for the spec alone.
-    hold_removal: why nothing may be removed now (managers wait until their workers are gone).
-    drains_max: how many that serve may be on their way out at once, whatever else allows more; 0 is no limit of this
-    kind. A Swarm has one for all of its groups (N15). hold_drain: why none may go now, for another group has one away.
-    numbered: members bear numbers from 1 on as their slots, like SwarmKit's tasks; `slots` is None. Whoever goes, goes
-    for what it is worth and not for its number, and a new one takes the lowest number that is free. They are not
-    started again but made anew, slowly at first (W9), and a slot's last dead one is kept.
-    once: a job. Numbered members that completed are not made again, and `done` are their slots, which `size` does not
-    count any more; of a service its tasks are counted.
-    sources: where members may be made (numbered ones only), in a fixed order. per_source_max: at most so many of this
-    key on one of them, 0 is no limit (a published port is taken once on an engine).
-    paused: who stopped roll-outs, and why, empty while they go on (W49). The other fields follow the template from
-    before then, and members of any other stay as they are. withheld: a newer template waits for the end of that.
-    given_up: by skep, for the roll had failed (W47). undone: what failed, and why, where skep made this one to go back.
-    lasting_s: who waits for it is told that it is as wanted once it was so for so long (W54); 0 for groups and jobs.
-    own: the logical ID of the machine that this controller runs on, if any: while that runs it goes only with all.
-    settled: fingerprint of the last template that all numbered members followed, where what is missing in a roll may be
-    made of that (planning/settled.py); empty where it may not, or is the same.
+    role, formed: the quorum rules apply to MANAGER groups whose cluster exists.
+    removed: the object is deleted.
+    hold: the reason why nothing may be created now, if any. With `refused`, only a new spec ends it.
+    hold_removal: the reason why the deletion waits, such as managers that still have workers.
+    drains_max: most healthy members drained at once, across all groups of a Swarm; 0 is no limit (N15).
+    hold_drain: the reason why no drain may start: another group is draining.
+    numbered: slots are 1, 2, 3, … as in SwarmKit. Removal ignores numbers; creation takes the lowest free one. Exited
+        members are replaced in batches, not restarted, and each slot keeps its last one (W9).
+    sources: the engines eligible for numbered members, in a fixed order.
+    per_source_max: most members on one source, as for a published port; 0 is no limit.
+    once: a job. `done` are its completed slots, which `size` excludes. For a service, tasks are counted.
+    paused: who paused rollouts and why. The other fields then describe the template from before the pause, and members
+        of other templates stay (W49).
+    withheld: a newer template waits for the pause to end.
+    given_up: skep paused the rollout because it failed (W47).
+    undone: the failure that made skep roll back to this template.
+    lasting_s: converged time before `skep wait` succeeds; 0 for groups and jobs (W54).
+    own: the logical ID of the machine that skep runs on. While running, it is removed only with its group.
+    settled: fingerprint of the last fully rolled out template, if it differs and may be used for missing replicas
+        (planner/members.py).
     """
 
     key: Key
@@ -263,12 +213,12 @@ class Desired:
 
 
 class Phase(StrEnum):
-    """How far an action has come; written down before each step is attempted (semantics.md N5)."""
+    """The step that an action has reached. Stored before the step is attempted (N5)."""
 
     BEGUN = "begun"
     PROVISION = "provision"
     CREATED = "created"
-    """A container is there; what is left is to start it."""
+    """The container exists but has not been started."""
     PREPARE = "prepare"
     DRAIN = "drain"
     WAIT = "wait"
@@ -276,15 +226,15 @@ class Phase(StrEnum):
     REMOVED = "removed"
     DESTROYED = "destroyed"
     AWAITED = "awaited"
-    """Done; its effect has not been seen in a listing yet (semantics.md W13, W17)."""
+    """Done, but not yet visible in a listing (W13, W17)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One action in flight. A removal (kind DRAIN or DESTROY) holds its member, a creation its slot.
+    """One action in flight. A removal reserves its member; a creation reserves its slot.
 
-    `request` is random and makes the act repeatable. `fingerprint` and `generation` are those acted for.
-    `began_s` is wall time, for people. `source` is where it is made, so that a repeat finds what is there already.
+    The random `request` and the `source` let a retry find the result of an earlier attempt. `fingerprint` and
+    `generation` identify the spec that the action serves. `began_s` is wall time, for display.
     """
 
     request: str
@@ -302,13 +252,14 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """How often in a row an act on a subject failed, and when it may be tried again.
+    """Consecutive failures of an action, and the retry time on the planner's clock.
 
-    `subject` is the member, or the slot to be filled, or empty for any cattle. `retry_s` is on the planner's
-    clock. `message` is the last error, fit for a user. Of a numbered slot (kind START) it counts the members that
-    ended; `counted` is the last of them. `pull`: of a source of numbered members, what failed is getting the image.
-    `settled`: what ended, or could not be made, was of the settled template; where not even that can be made, nothing
-    can. `refused`: the cluster never takes this spec, so that no time heals it.
+    subject: the member, slot or source; empty for any cattle.
+    message: the last error, for users.
+    counted: for a numbered slot (kind START), the last exited member. `count` then counts exits.
+    pull: an image pull failed on this source.
+    settled: the settled template failed. If even that cannot be created, all creations wait.
+    refused: the cluster will never accept this spec, so there is no retry.
     """
 
     subject: str
@@ -323,15 +274,54 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True)
-class Ledger:
-    """What is under way, what failed, and the last fingerprint that was applied in place.
+class Ended:
+    """The exits already seen on a source, which must not be counted again (W30, W47).
 
-    `streak`: creations of numbered members that succeeded one after the other since the last one failed or none was
-    missing; it says how many may be begun at once (W9).
-    `completed`: slots of a job whose members ended well, of the fingerprint `completed_of`; what completed is not made
-    again, even if nothing is left of it (W54).
-    `progress` is None where no deadline is kept: none was asked for, or nothing may be done now.
-    `setbacks`: sources on which numbered members failed in the last minutes (W34). `ended`: whose end is no news.
+    `members` are ID prefixes. `heard` is false until the source is listed in this generation; exits in that first list
+    are assumed to be older. The source EVERYTHING stands for all sources without an entry.
+    """
+
+    source: str
+    members: tuple[str, ...] = ()
+    heard: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The best counts of a generation's rollout, and their last improvement on the planner's clock (W46).
+
+    complete: the rollout has finished, so later failures do not count against it.
+    to_replace: the members outdated at the start. If numbered members get a new template, missing ones count too; with
+        none outdated or missing, it is the desired count.
+    """
+
+    generation: int
+    updated: int
+    outdated: int
+    available: int
+    since_s: float
+    complete: bool = False
+    to_replace: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Setbacks:
+    """The times of an object's last five failures on a source, oldest first, on the planner's clock (W34)."""
+
+    source: str
+    at_s: tuple[float, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Ledger:
+    """An object's actions in flight and its failures.
+
+    applied: the last fingerprint that was applied in place.
+    streak: successful numbered creations since the last failure or idle moment. Sets the batch size (W9).
+    completed: a job's completed slots for the fingerprint `completed_of`, even if the containers are gone (W54).
+    progress: None if no deadline is set or the object is on hold.
+    setbacks: recent failures by source (W34).
+    ended: exits that were already seen.
     """
 
     entries: tuple[Entry, ...] = ()
@@ -346,7 +336,7 @@ class Ledger:
 
 
 class ConditionType(StrEnum):
-    """semantics.md W52, and those of machines."""
+    """The condition types of workloads and groups."""
 
     AVAILABLE = "Available"
     PROGRESSING = "Progressing"
@@ -360,17 +350,17 @@ class ConditionType(StrEnum):
     PARTITION_SUSPECTED = "PartitionSuspected"
     IMAGE_PULL_FAILED = "ImagePullFailed"
     ROLLED_BACK = "RolledBack"
-    """A roll failed, and skep went back; as long as nobody asks for anything else (W47)."""
+    """skep rolled back a failed rollout. Lasts until the next change of the spec (W47)."""
     UNREACHABLE = "Unreachable"
     UNOWNED = "Unowned"
-    """Something bears the key's name, runs beside it and is nobody's (W21)."""
+    """Unmanaged containers run under the object's name (W21)."""
     COMPLETE = "Complete"
-    """Of jobs, in place of Available: all have ended as they should."""
+    """Replaces Available for jobs: all replicas have exited successfully."""
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One statement about a key. `since_s` is wall time and moves only when `status` flips (W52)."""
+    """A named part of an object's status. Its time is the wall time at which `status` last changed."""
 
     type: ConditionType
     status: bool
@@ -381,16 +371,18 @@ class Condition:
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """What can't be observed again of a key; at most 512 KiB, written only when it changed.
+    """The state of an object that cannot be observed again. At most 512 KiB, and written only when it changes.
 
-    `image` is what the spec's `image_spec` was fixed to for `resolved`, `image_id` the ID of one without a
-    digest, if it is known (semantics.md W40, control/fixing.py); `settled_…` those of `settled`. `made_on` is the kind
-    of cluster that its members were made on first (ClusterKind), empty before and for groups; `made_in` is its name, of
-    workers the cluster that they were last of while it was formed; `made_static`: the settings had it, so that it may
-    be there as before when they have it no more; `made_for`: for which life of the name (SpecDocument.uid). `begun`:
-    the newest generation whose template was acted on, `settled` the newest that all members followed (W50); 0 before.
-    `complete`: the last of those that they followed, the oldest first; of older ones nobody knows. `platforms`: what
-    `image` is made for (model/platform.py), empty where that is not known.
+    image: the pinned form of `image_spec`, as of the resolve request `resolved` (W40).
+    image_id: the ID of an image without a digest, if known.
+    platforms: the image's platforms, if known.
+    made_on: the ClusterKind on which members were first created; empty before that, and for groups.
+    made_in: that cluster's name. For workers, the last formed cluster that they belonged to.
+    made_static: the cluster came from the settings, so it may still exist after it is removed from them.
+    made_for: the SpecDocument.uid to which the `made_` fields apply.
+    begun: the newest generation whose rollout has started, or 0.
+    settled: the newest fully rolled out generation, or 0. The `settled_` fields describe its image (W50).
+    complete: the most recent fully rolled out generations, oldest first.
     """
 
     key: Key
@@ -417,9 +409,9 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Revision:
-    """One accepted state of a spec: who asked for it (peer uid or certificate), when (wall time) and why, in words.
+    """A stored version of a spec, with its author (peer uid or certificate), wall time and reason.
 
-    `automatic`: skep went back to an older one, since a roll had failed; `why` says which and for what reason.
+    `automatic` marks a rollback by skep after a failed rollout. `why` then describes the failure.
     """
 
     generation: int
@@ -441,9 +433,9 @@ class ClusterManager:
 
 @dataclass(frozen=True, slots=True)
 class ClusterState:
-    """What is known of a Swarm. `id` is empty until it exists; `bootstrap` names the only member that may init it.
+    """The known state of a Swarm. `id` is empty until it exists. Only the member `bootstrap` may initialise it.
 
-    `tokens_given`: the roles whose join tokens machines were given since the last rotation.
+    `tokens_given` are the roles whose join tokens were handed to machines since the last rotation.
     """
 
     name: str
@@ -455,7 +447,7 @@ class ClusterState:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One decision that changed something, in words. `at_s` is wall time, `seq` grows for ever."""
+    """An entry in the event log, with its wall time. `seq` always increases."""
 
     seq: int
     at_s: float
@@ -464,15 +456,11 @@ class Event:
     message: str
 
 
-# --- What a workload has that does not say so itself.
-
-
 @dataclass(frozen=True, slots=True)
 class Adopted:
-    """A container that has no labels of ours and is a workload's all the same (semantics.md W20).
+    """A container that belongs to a workload although it lacks skep's labels (W20).
 
-    `source` is where it was found, `slot` the number that it bears. `uid` is the life of the workload's name that
-    adopted it, and `fingerprint` the template that it was found to match.
+    `uid` is the SpecDocument.uid of the adopting workload. `fingerprint` is the template that the container matched.
     """
 
     id: str
@@ -484,7 +472,7 @@ class Adopted:
 
 @dataclass(frozen=True, slots=True)
 class AdoptedContainers:
-    """All that a workload has adopted and not removed yet."""
+    """The containers that a workload has adopted and not removed yet."""
 
     key: Key
     containers: tuple[Adopted, ...] = ()

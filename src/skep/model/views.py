@@ -1,4 +1,7 @@
-"""What the API and the CLI show."""
+"""The data that the API and the command line show.
+
+The docstrings of the `…View` classes become OpenAPI descriptions, so they use the JSON field names.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -6,17 +9,14 @@ from dataclasses import dataclass
 from skep.model.spec import Kind
 from skep.model.state import Condition
 
-# --- What people and scripts are shown of a key: made from its spec, its record and the last observation.
-
 
 @dataclass(frozen=True, slots=True)
 class MemberView:
-    """One member, or one that is wanted and not there: its `id` is empty and its `life` missing, or creating.
+    """A member. If it does not exist yet, `id` is empty and `life` is missing or creating.
 
-    `slot` is the logical ID or empty. `doing` is the action under way on it, in words.
-    `restarts`: how often those of its slot have ended in a row. `last_error`: how the last one did, or what failed.
-    `next` is what is done with it next and has not begun, in words; empty where nothing is to be expected. It comes in
-    `next_in_s`, at wall time `next_at_s`; negative and 0 where no time decides but an event.
+    `slot` is the logical ID or replica name, if any. `doing` describes the action in progress. `restarts` counts
+    consecutive exits in the slot, and `lastError` describes the last exit or failure. `next` describes the next step,
+    if any. It is due in `nextInSeconds`, at wall time `nextAtSeconds`; these are negative and 0 if it has no set time.
     """
 
     id: str
@@ -42,14 +42,13 @@ class MemberView:
 class KeyView:
     """A group or workload. `desired`, `current` and `ready` count machines or containers.
 
-    `role` is manager, worker or empty; `image` is empty for groups. `converged` is semantics.md W50.
-    `unproven_s`: converged, or as far as a pause lets it be, but for so short a time that nobody who waits is told so
-    for this much longer (W54).
-    `paused` says who stopped its roll-outs and why, and is empty while they go on.
-    `given_up`: it was skep that stopped them, since one had failed.
-    `doing` are the actions in flight and `waiting` what was left undone and why, in words.
-    `completed` are a job's containers that ended as they should; they count as ready, whether or not they are left.
-    `observed_age_s` tells how old the observation is; negative when there was none yet.
+    `role` is manager, worker or empty. `image` is empty for groups.
+    `converged` means that all members exist, are up to date and healthy, and no action is in progress.
+    `unprovenSeconds` is how much longer a converged or paused object must stay healthy before a wait succeeds.
+    `paused` says who paused rollouts and why, or is empty. `givenUp` means that skep paused a failed rollout.
+    `doing` describes the actions in progress. `waiting` describes postponed work, with reasons.
+    `completed` counts a job's successful containers. They count as ready even after they are removed.
+    `observedAgeSeconds` is the age of the last observation; negative before the first one.
     """
 
     key: str
@@ -80,10 +79,10 @@ class KeyView:
 
 @dataclass(frozen=True, slots=True)
 class Listed:
-    """Views, and how many seconds ago the key of each was looked at, negative where there was no look yet: the age that
-    a view has of its own does not count. A view is the same object as long as all else is the same.
+    """Views and their observation ages (negative if never observed), which override `observed_age_s`.
 
-    No pairs: ten thousand objects in each answer would keep the garbage collector busy.
+    A view stays the same object while only its age changes. Two sequences avoid ten thousand pairs in each response,
+    which would keep the garbage collector busy.
     """
 
     views: Sequence[KeyView]
@@ -92,11 +91,10 @@ class Listed:
 
 @dataclass(frozen=True, slots=True)
 class RevisionView:
-    """One entry of the history, newest first.
+    """One entry of the history, which lists the newest first.
 
-    `why` is empty where nobody said. `changed` says what became other than in the revision before it, a few words each;
-    empty for the same once more, and for the oldest, of which nobody knows any more what was before it. `automatic`:
-    skep itself went back, for the roll before it had failed.
+    `why` is the reason given, if any. `changed` summarises the differences from the previous revision; it is empty for
+    an identical spec and for the oldest entry. `automatic` marks a rollback by skep after a failed rollout.
     """
 
     generation: int
@@ -111,7 +109,7 @@ class RevisionView:
 
 @dataclass(frozen=True, slots=True)
 class ActionView:
-    """One action of a plan: the closed words of the model, and the sentence that `explain` makes of it."""
+    """One action of a plan. `kind` and `reason` have fixed values for programs; `text` is for people."""
 
     kind: str
     reason: str
@@ -122,8 +120,8 @@ class ActionView:
 
 @dataclass(frozen=True, slots=True)
 class FieldView:
-    """A field of a spec that becomes other. `change` is added, changed or removed. `old` and `new` are its values, as
-    JSON where they are no plain text; both are empty where the value is `secret`."""
+    """A changed spec field. `change` is added, changed or removed. `old` and `new` are plain text or JSON; both are
+    empty if the value is `secret`."""
 
     field: str
     change: str
@@ -134,12 +132,11 @@ class FieldView:
 
 @dataclass(frozen=True, slots=True)
 class EffectView:
-    """What a change does to members of one key: `count` of `what` (machine, container).
+    """The effect of a change on `count` members. `what` is machine or container.
 
-    `effect` is create, replace (a new one; the old one is deleted), remove, keep (it runs on, without a restart),
-    move (it is replaced if its node no longer fits), or resolve (it is replaced if its tag points to a new image).
-    `disks`: the disks of the old ones are deleted with them. `members`: machines by logical ID or ID, where there are
-    some already.
+    `effect` is create, replace, remove, keep (no restart), move (replaced if its node no longer fits), or resolve
+    (replaced if its tag points to a new image). `disks` means that the old machines' disks are deleted too. `members`
+    lists the affected existing machines by logical ID or ID.
     """
 
     effect: str
@@ -151,8 +148,8 @@ class EffectView:
 
 @dataclass(frozen=True, slots=True)
 class PlanView:
-    """What would happen to one key. `change` is created, configured, unchanged or removed. `changed`, `fields` and
-    `effects` are those that ChangeView has after an apply."""
+    """The plan for one object. `change` is created, configured, unchanged or removed. `changed`, `fields` and `effects`
+    are the same as in the ChangeView of an apply."""
 
     key: str
     change: str
@@ -165,8 +162,8 @@ class PlanView:
 
 @dataclass(frozen=True, slots=True)
 class ChangeView:
-    """What an apply or delete did to one key's spec. `changed`: what became other, as in RevisionView; `fields` are the
-    same as values. `effects`: what becomes of its members."""
+    """The result of an apply or delete for one object. `changed` summarises the differences, `fields` gives their
+    values, and `effects` says how members are affected."""
 
     key: str
     change: str
@@ -178,7 +175,7 @@ class ChangeView:
 
 @dataclass(frozen=True, slots=True)
 class EngineView:
-    """One endpoint of a cluster. `state` is answering, silent, lost or unknown; `error` says why it does not answer."""
+    """One endpoint of a cluster. `state` is answering, silent, lost or unknown. `error` says why it is unreachable."""
 
     name: str
     endpoint: str
@@ -193,9 +190,9 @@ class EngineView:
 
 @dataclass(frozen=True, slots=True)
 class ClusterView:
-    """Where workloads run. `origin` is settings, or the key of the manager group that forms it.
+    """A cluster. `origin` is settings, or the key of the manager group that forms it.
 
-    `kind` is engine, swarm, worker, classic, mixed or unknown (model.cluster.ClusterKind).
+    `kind` is engine, swarm, worker, classic, mixed or unknown.
     """
 
     name: str
@@ -207,9 +204,9 @@ class ClusterView:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryView:
-    """A Swarm that goes on from one `manager` of the `managers` that it had; `recovered` is False for a dry run.
+    """The recovery of a Swarm from one `manager` out of `managers`. `recovered` is false for a dry run.
 
-    `group` is the key of the group that makes new managers; empty where skep has none of that cluster.
+    `group` is the key of the group that creates new managers, if the cluster has one.
     """
 
     cluster: str
@@ -219,14 +216,16 @@ class RecoveryView:
     recovered: bool
 
 
-# --- What a request may ask beside the specs that it brings.
-
-
 @dataclass(frozen=True, slots=True)
 class ApplyOptions:
-    """`kind`: the only one that the files may hold. `adopt`: take over what exists and lacks our labels (W20, W21).
-    `resolve`: look again at what the images of workloads name (W40). `why` is kept with each revision.
-    `if_generation`: only if the one key that the files hold is still at this generation, 0 if it is not there."""
+    """Options of an apply request.
+
+    kind: the only kind that the files may contain.
+    adopt: take over existing members that lack skep's labels (W20, W21).
+    resolve: resolve image tags again (W40).
+    why: the reason to store with each revision.
+    if_generation: the generation that the files' single object must have; 0 if it must not exist.
+    """
 
     kind: Kind | None = None
     adopt: bool = False

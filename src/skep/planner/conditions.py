@@ -1,4 +1,4 @@
-"""Status conditions and rollout progress."""
+"""Derives an object's conditions and rollout progress from the same inputs as its plan (W46, W50, W52)."""
 
 from collections.abc import Iterable
 from dataclasses import replace
@@ -20,8 +20,6 @@ from skep.planner import members
 from skep.planner.members import LASTING_MAX_S, Census, is_count, proven_s, take
 from skep.planner.messages import UNSEEN, explain_note, explain_retry
 
-# --- What a key's status says of it (semantics.md W50, W52): derived from the same values as the plan.
-
 _NOTED = {
     NoteKind.HELD: ConditionType.WAITING,
     NoteKind.WAITING_FOR_QUORUM: ConditionType.WAITING,
@@ -36,7 +34,7 @@ _NOTED = {
 }
 
 ENDS_MAX = 10
-"""Of more, the doubling says no more."""
+"""Number of exits after which the required healthy time stops doubling."""
 
 _FAILED = {
     ActionKind.CREATE: "FailedCreate",
@@ -58,14 +56,13 @@ _FINAL = frozenset(
         NoteKind.PAUSED,
     }
 )
-"""What only people change, by a new spec or by resuming it (W54); or, for all that is known, nothing else (W46)."""
+"""Notes that set Progressing to false, because the user probably has to change the spec or resume (W46, W54)."""
 
 
 def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
-    """W50: everything wanted is there, in its own slot where it has one, current and healthy, and nothing is under way;
-    a job has completed (W54).
+    """Whether all desired members are in their slots, up to date and healthy, with no action in flight (W50).
 
-    What lived on a lost source is replaced (W35), but not removed: it comes back with its source.
+    A job must have completed (W54). A deletion does not converge while a source is lost: its members may return (W35).
     """
     census = take(desired, observed, ledger)
     return (
@@ -83,8 +80,7 @@ def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
 
 
 def is_over(observed: Observed, ledger: Ledger) -> bool:
-    """Whether nothing is left of what is removed. A source that is lost may come back, and its members with it (W35);
-    and some may be there that do not show."""
+    """Whether a deletion has finished. Lost and unlisted sources may still hold members (W35)."""
     return (
         observed.complete
         and not observed.unlisted
@@ -95,10 +91,9 @@ def is_over(observed: Observed, ledger: Ledger) -> bool:
 
 
 def unproven_s(desired: Desired, observed: Observed, ledger: Ledger) -> float:
-    """For how much longer what is converged has to be so until who waits for it is told (W54); 0 once it was for long
-    enough.
+    """Seconds for which a converged object must stay healthy before `skep wait` succeeds (W54).
 
-    One that follows others that ended in a row (W30) has to outlive them: it is asked for twice the time for each.
+    The time doubles with each consecutive exit in a slot, so that a replica must outlive its predecessors (W30).
     """
     census = take(desired, observed, ledger)
     waits = [_lasting_s(census, m) - m.well_s for m in census.staying] if desired.lasting_s else []
@@ -106,7 +101,7 @@ def unproven_s(desired: Desired, observed: Observed, ledger: Ledger) -> float:
 
 
 def _lasting_s(census: Census, member: Member) -> float:
-    """Of a service's tasks those count that the Swarm remembers."""
+    """The healthy time required of a member. For a service, only exits that Swarm remembers count."""
     asked_s = census.desired.lasting_s
     count = census.failure(member.slot or "", ActionKind.START)
     ends = bool(member.detail) if census.desired.in_place else count.count if count else 0
@@ -122,7 +117,7 @@ def conditions(
     wall_s: float,
     now_s: float = 0.0,
 ) -> tuple[Condition, ...]:
-    """All statements that hold now. `since_s` is kept from `before` where the status has not flipped.
+    """The current conditions. A condition keeps its `since_s` from `before` unless its status has changed.
 
     `now_s` is the same moment as `wall_s`, on the planner's clock.
     """
@@ -178,12 +173,12 @@ def _progressing(desired: Desired, census: Census, plan: Plan) -> Condition:
 
 
 def _was_complete(desired: Desired, ledger: Ledger) -> bool:
-    """Whether all followed this generation once: what is missing since then is made again, as ever."""
+    """Whether this generation's rollout has ever completed. Later replacements are ordinary repairs."""
     return ledger.progress is not None and ledger.progress.complete and ledger.progress.generation == desired.generation
 
 
 def _failures(desired: Desired, ledger: Ledger) -> list[Condition]:
-    """The worst failure as ReplicaFailure; what merely waits (count 0) as Waiting."""
+    """Report the most frequent failure as ReplicaFailure, and a mere wait (count 0) as Waiting."""
     worded = [f for f in ledger.failures if f.message and not _is_told_elsewhere(desired, ledger, f)]
     failed = sorted((f for f in worded if f.count), key=lambda f: (-f.count, f.subject, f.kind))
     waiting = sorted((f for f in worded if not f.count), key=lambda f: (f.subject, f.kind))
@@ -192,8 +187,11 @@ def _failures(desired: Desired, ledger: Ledger) -> list[Condition]:
 
 
 def _is_told_elsewhere(desired: Desired, ledger: Ledger, failure: Failure) -> bool:
-    """Slots that end again and again have a condition of their own (W30), so have images (W32) and what is refused for
-    good, and of the sources of numbered members only those matter that something is asked of now."""
+    """Whether to leave a failure out of ReplicaFailure.
+
+    Crash loops, failed pulls and permanent refusals have their own conditions (W30, W32). A source's failure matters
+    only while a creation is in flight there.
+    """
     if failure.refused:
         return True
     if failure.kind is not ActionKind.CREATE or not desired.numbered or not failure.subject:
@@ -220,14 +218,13 @@ def _from_notes(plan: Plan, ahead_s: float) -> list[Condition]:
     return list(found.values())
 
 
-# --- How close a key has come to its newest spec, and since when it comes no closer (semantics.md W46).
+# --- Rollout progress
 
 
 def advanced(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Progress | None:
-    """The progress to be remembered after this look; a new generation begins anew.
+    """The progress to store after this observation. Each generation starts from zero.
 
-    No time passes for what waits for something else, is paused (W49), or goes: it has all of its time after that. What
-    has arrived has arrived, also while it waits.
+    A hold, a pause or a deletion resets the deadline (W49). Completion is recorded even during a hold or a pause.
     """
     before, waits = ledger.progress, bool(desired.hold or desired.paused)
     known = before if before is not None and before.generation == desired.generation else None
@@ -243,7 +240,7 @@ def advanced(desired: Desired, observed: Observed, ledger: Ledger, now_s: float)
 
 
 def _better(seen: Progress, before: Progress | None) -> Progress:
-    """The best counts are kept: what ends again and again, and is made anew each time, comes no closer."""
+    """Keep the best counts, so that replacing a crash-looping replica does not count as progress."""
     if before is None:
         return seen
     if not (seen.complete or _is_closer(seen, before)):
@@ -263,7 +260,7 @@ def _is_closer(seen: Progress, before: Progress) -> bool:
 
 
 def _counted(census: Census, now_s: float) -> Progress:
-    """Of a service its tasks count."""
+    """The current counts. For a service, these count its tasks."""
     desired = census.desired
     if desired.in_place:
         updated = sum(m.updated for m in census.current)
@@ -275,16 +272,16 @@ def _counted(census: Census, now_s: float) -> Progress:
     old, current = len(census.outdated), len(census.current)
     to_replace = old
     if desired.undone or desired.settled:
-        # What is rolled replaces all that follow another template, also where they ended before this was begun; where
-        # nothing is missing either, all that are there have to show that they serve.
+        # A rollout also replaces members that exited before it started. If none is outdated or missing,
+        # all existing members must prove that they are available.
         to_replace = max(old, desired.size - current) or desired.size
-    # An old one that dies in a roll that has proven nothing is made again: it does not bring that closer.
+    # Until a new member is proven, an old one that exits is created again, so its exit is not progress.
     owed = members.lacking(census, _proven(census)) if desired.settled else 0
     return Progress(desired.generation, current, old + owed, len(census.ready), now_s, to_replace=to_replace)
 
 
 def _proven(census: Census) -> int:
-    """Those that serve, but for new ones that may not do so for long (W44)."""
+    """Count the healthy members, except new ones that are not proven yet (W44)."""
     least_s = proven_s(census.desired)
     new = sum(m.healthy and m.well_s >= least_s for m in census.current)
     return new + sum(m.healthy for m in census.outdated)

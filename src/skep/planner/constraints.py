@@ -1,4 +1,4 @@
-"""Constraints: where a workload may run. Nodes of a Swarm and plain Engines are compared alike."""
+"""Evaluates placement constraints, in the same way for Swarm nodes and plain Engines."""
 
 import re
 from collections.abc import Iterable, Iterator
@@ -20,8 +20,8 @@ def constraint_parts(constraint: str) -> tuple[str, str, str]:
 
 
 def is_met(constraint: str, value: str | None) -> bool:
-    """Whether it holds where its key has this value, None for none. As SwarmKit compares: without regard to case; but
-    an architecture has several names."""
+    """Whether `value` (None if unset) meets the constraint. Ignores case like SwarmKit, and accepts every name of an
+    architecture."""
     key, operator, wanted = constraint_parts(constraint)
     if value is not None and key.lower() == _ARCHITECTURE:
         value, wanted = architecture(value), architecture(wanted)
@@ -29,7 +29,7 @@ def is_met(constraint: str, value: str | None) -> bool:
 
 
 def for_swarm(constraints: Iterable[str]) -> Iterator[str]:
-    """The same for a Swarm, which knows an architecture by the kernels' names alone."""
+    """Translate constraints for Swarm, which knows architectures only by their kernel names."""
     for constraint in constraints:
         key, operator, value = constraint_parts(constraint)
         names = [kernels for kernels, images in ARCHITECTURES.items() if images == architecture(value)]
@@ -42,12 +42,12 @@ def for_swarm(constraints: Iterable[str]) -> Iterator[str]:
 
 
 def may_run(spec: WorkloadSpec, node: Node) -> bool:
-    """Whether a global service surely gets a task there; False where a constraint is of what is not known of nodes."""
+    """Whether a global service is sure to get a task on this node; False if a constraint cannot be evaluated."""
     return is_open(node) and all(_holds(constraint, node) for constraint in spec.constraints)
 
 
 def is_open(node: Node) -> bool:
-    """Whether it gets new tasks."""
+    """Whether the node accepts new tasks."""
     return node.state != "down" and node.availability == "active"
 
 

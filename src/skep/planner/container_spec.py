@@ -1,4 +1,4 @@
-"""Workload to container body; constraints."""
+"""Translates a workload into containers for plain Engines, and compares existing containers with it."""
 
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -25,84 +25,32 @@ from skep.planner.service_spec import (
     unavailable_of,
 )
 
-# --- What a workload asks of its host beyond a container's own: rights, devices and GPUs. Only an Engine gives them.
-
-GPU = "gpu"
-"""The capability that docker's client asks of a device driver with each `--gpus`."""
-
-
-def host_rights(spec: WorkloadSpec) -> dict[str, Json]:
-    """Parts of a container's HostConfig; empty ones are not asked for."""
-    return {
-        "Privileged": spec.privileged,
-        "Devices": [_device(d) for d in spec.devices],
-        "DeviceRequests": [_gpu_request(spec.gpus)] if spec.gpus else [],
-    }
-
-
-def _device(device: Device) -> JsonObject:
-    return {
-        "PathOnHost": device.source,
-        "PathInContainer": device.target,
-        "CgroupPermissions": device.permissions,
-    }
-
-
-def _gpu_request(gpus: Gpus) -> JsonObject:
-    """As `docker run --gpus` makes it: one set of capabilities, `gpu` last, that one driver has to have."""
-    return {
-        "Driver": gpus.driver,
-        "Count": gpus.count,
-        "DeviceIDs": list(gpus.ids) or None,
-        "Capabilities": [[*(c for c in gpus.capabilities if c != GPU), GPU]],
-        "Options": {},
-    }
-
-
-def swarm_refusal(spec: WorkloadSpec) -> str:
-    """Which fields ask for what Swarm mode can't do, a sentence for each; empty when it can do all of it."""
-    asked = {
-        "Privileged: Swarm mode has no privileged containers": spec.privileged,
-        "Devices: Swarm mode gives no devices to containers": bool(spec.devices),
-        "Restart.MaxAttempts: Swarm mode does not tell when it gives up a job": spec.restart.once
-        and spec.restart.attempts_max > 1,
-        "GPUs: Swarm mode takes no requests for GPUs": spec.gpus is not None,
-    }
-    return "; ".join(
-        f"{told}; run it on plain Engines, or leave the field out" for told, is_asked in asked.items() if is_asked
-    )
-
-
-# --- A workload as containers of plain Engines: what is sent, where it may run, and what such Engines can't do.
-
-"""The life of the workload's name that the container was made in (semantics.md W22)."""
 SLOT_LABEL = "skep.slot"
 REQUEST_LABEL = "skep.request"
-"""The ledger's ID of the creation, so that one whose answer was lost is found again (W26)."""
+"""The creation's ledger ID, which finds the container again after a lost response (W26)."""
 
 OWNERS = frozenset({CONTROLLER_LABEL, WORKLOAD_LABEL, UID_LABEL, SLOT_LABEL, REQUEST_LABEL})
-"""Labels by which a skep tells its own. Images may bring others of its names with them."""
+"""Labels that mark a container as managed by skep. Its other labels may be inherited from an image."""
 
 TASK_LABEL = "com.docker.swarm.task.id"
-"""On the containers of Swarm's own tasks, which are nobody else's business (5.3)."""
+"""Marks the containers of Swarm tasks, which only Swarm manages (semantics.md 5.3)."""
 
 SHARES_OF_A_CORE = 1024
-"""The kernel's weight of one core: what Kubernetes makes of a request for one."""
+"""The CPU shares for one reserved core, as in Kubernetes."""
 
 SEVERAL_NETWORKS_API = (1, 44)
-"""From this version of the Engine API on, a container is created on more than one network at once."""
+"""The first Engine API version that can create a container on several networks."""
 
 BUILTIN_NETWORKS = frozenset({"bridge", "host", "none", "default"})
-"""Docker's own: they have no names for their containers."""
+"""Docker's built-in networks, which do not support aliases."""
 
-
-# --- what is sent -----------------------------------------------------------------------------------------------
+# --- Request body
 
 
 def render(spec: WorkloadSpec, image: str, controller: str, format: int = FORMAT) -> dict[str, Json]:
-    """What all containers of this revision have in common: count, placement and restarts are not in it (W39).
+    """The body shared by all containers of a revision. It excludes count, placement and restarts (W39).
 
-    An earlier `format` gives what earlier releases wrote.
+    An earlier `format` gives the body that earlier releases of skep wrote.
     """
     body: dict[str, Json] = {
         "Image": image,
@@ -131,7 +79,7 @@ def render(spec: WorkloadSpec, image: str, controller: str, format: int = FORMAT
 
 
 def labelled(rendered: JsonObject, uid: str, slot: str, request: str, fingerprint: str) -> dict[str, Json]:
-    """The body of one container: it carries who it is, for a container's labels never change (W20)."""
+    """Add one container's identity labels. Labels cannot be changed after creation (W20)."""
     labels = rendered["Labels"]
     assert isinstance(labels, dict)
     own = {UID_LABEL: uid, SLOT_LABEL: slot, REQUEST_LABEL: request, FINGERPRINT_LABEL: fingerprint}
@@ -139,7 +87,7 @@ def labelled(rendered: JsonObject, uid: str, slot: str, request: str, fingerprin
 
 
 def placed(body: JsonObject, values: Mapping[str, str]) -> dict[str, Json]:
-    """The body of one container whose placeholders have these values."""
+    """Fill in the placeholders of a container's body."""
     host = body["HostConfig"]
     assert isinstance(host, Mapping)
     env = [f"{name}={filled(value, values)}" for name, value in _variables(body)]
@@ -155,7 +103,7 @@ def placed(body: JsonObject, values: Mapping[str, str]) -> dict[str, Json]:
 
 
 def asks_for_node(body: JsonObject) -> bool:
-    """Whether it has placeholders that differ from engine to engine."""
+    """Whether the body has placeholders that depend on the engine."""
     mounted = (str(mount.get(field, "")) for mount in _mounts(body) for field in ("Source", "Target"))
     return any(asked_for(text) & OF_NODES for text in (*(value for _, value in _variables(body)), *mounted))
 
@@ -174,12 +122,12 @@ def _mounts(body: JsonObject) -> Sequence[JsonObject]:
 
 
 def name_of(workload: str, slot: str, request: str) -> str:
-    """W25: the same for every try of one creation, and for no other."""
+    """A container name that is unique to one creation and the same for its retries (W25)."""
     return f"{workload}.{slot}.{request[:8]}"
 
 
 def _host_config(spec: WorkloadSpec) -> dict[str, Json]:
-    """W31: who makes containers anew is skep alone, so that Docker must not."""
+    """Docker's restart policy is off, because skep replaces exited containers itself (W31)."""
     bindings: dict[str, Json] = {_target(p): _bindings(spec.ports, _target(p)) for p in spec.ports}
     optional: dict[str, Json] = {
         "PortBindings": bindings,
@@ -196,7 +144,7 @@ def _target(port: Port) -> str:
 
 
 def _bindings(ports: Iterable[Port], target: str) -> list[Json]:
-    """Whatever the mode, a port is published on the host of the container; without a number Docker chooses one."""
+    """Ports are published on the container's host in either mode. Without a number, Docker chooses one."""
     return [{"HostPort": str(p.published) if p.published else ""} for p in ports if _target(p) == target]
 
 
@@ -216,28 +164,61 @@ def _resources(resources: Resources) -> dict[str, Json]:
 
 
 def _networking(spec: WorkloadSpec) -> JsonObject:
-    """On networks of the user's own, containers find each other by the workload's name, as on Swarm mode."""
+    """On user-defined networks, containers find each other by the workload's name, as in Swarm mode."""
     ends: dict[str, Json] = {n: {"Aliases": [spec.name]} for n in spec.networks if n not in BUILTIN_NETWORKS}
     return {"EndpointsConfig": ends} if ends else {}
 
 
-# --- where it may run -------------------------------------------------------------------------------------------
+# --- Privileges, devices and GPUs
+
+GPU = "gpu"
+"""The device driver capability that `docker run --gpus` always requests."""
+
+
+def host_rights(spec: WorkloadSpec) -> dict[str, Json]:
+    """The HostConfig fields for privileges, devices and GPUs. The caller drops empty ones."""
+    return {
+        "Privileged": spec.privileged,
+        "Devices": [_device(d) for d in spec.devices],
+        "DeviceRequests": [_gpu_request(spec.gpus)] if spec.gpus else [],
+    }
+
+
+def _device(device: Device) -> JsonObject:
+    return {
+        "PathOnHost": device.source,
+        "PathInContainer": device.target,
+        "CgroupPermissions": device.permissions,
+    }
+
+
+def _gpu_request(gpus: Gpus) -> JsonObject:
+    """The request of `docker run --gpus`: one set of capabilities, `gpu` last, that a single driver must have."""
+    return {
+        "Driver": gpus.driver,
+        "Count": gpus.count,
+        "DeviceIDs": list(gpus.ids) or None,
+        "Capabilities": [[*(c for c in gpus.capabilities if c != GPU), GPU]],
+        "Options": {},
+    }
+
+
+# --- Placement
 
 
 def takes_one_each(spec: WorkloadSpec) -> bool:
-    """Whether an engine has room for only one of them: a published port is taken once on a host."""
+    """Whether an engine can hold only one replica: in global mode, or with a fixed published port."""
     return spec.mode == "global" or any(p.published for p in spec.ports)
 
 
 def fits(spec: WorkloadSpec, engine: EngineState) -> bool:
-    """Whether the constraints let it run there; of an engine that was never heard that is known only without any."""
+    """Whether the engine meets the constraints. An engine that has never responded fits only if there are none."""
     keys = {constraint: constraint_parts(constraint)[0] for constraint in spec.constraints}
     return not keys or (engine.heard and all(is_met(c, _fact(key, engine)) for c, key in keys.items()))
 
 
 def places(spec: WorkloadSpec, engines: Iterable[EngineState], platforms: Collection[str] = ()) -> tuple[str, ...]:
-    """The sources of those that it may run on, its image made for `platforms`. Where none is of these, all are tried:
-    an engine may emulate one."""
+    """The eligible sources for an image built for `platforms`. If no platform matches, emulation is assumed."""
     fitting = [e for e in engines if fits(spec, e)]
     able = [e for e in fitting if e.kind is ClusterKind.CLASSIC or runs_on(platforms, e.os_type, e.architecture)]
     return tuple(e.source for e in able or fitting)
@@ -260,9 +241,9 @@ def _is_engine_label(key: str) -> bool:
 
 
 def room_to_roll(size: int, engines: int, one_each: bool, updating: Rolling) -> tuple[int, int]:
-    """Surge and unavailable of W41, never both 0.
+    """A rollout's surge and unavailable limits, never both 0 (W41).
 
-    `engines`: how many there are for it. Where each takes only one, no more can be too many than engines are left.
+    `engines` counts the eligible engines. With `one_each`, the surge is limited to the free ones.
     """
     surge, unavailable = surge_of(updating, size), unavailable_of(updating, size)
     if one_each:
@@ -270,16 +251,30 @@ def room_to_roll(size: int, engines: int, one_each: bool, updating: Rolling) -> 
     return (surge, unavailable) if surge else (0, max(1, unavailable))
 
 
-# --- what such Engines can't do -----------------------------------------------------------------------------------
+# --- Unsupported fields
+
+
+def swarm_refusal(spec: WorkloadSpec) -> str:
+    """One sentence for each field that Swarm mode does not support. The text is part of the fingerprint."""
+    asked = {
+        "Privileged: Swarm mode has no privileged containers": spec.privileged,
+        "Devices: Swarm mode gives no devices to containers": bool(spec.devices),
+        "Restart.MaxAttempts: Swarm mode does not tell when it gives up a job": spec.restart.once
+        and spec.restart.attempts_max > 1,
+        "GPUs: Swarm mode takes no requests for GPUs": spec.gpus is not None,
+    }
+    return "; ".join(
+        f"{told}; run it on plain Engines, or leave the field out" for told, is_asked in asked.items() if is_asked
+    )
 
 
 def refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
-    """Which fields ask for what these engines can't do, a sentence for each; empty when they can do all of it."""
+    """One sentence for each field that these engines do not support. The text is part of the fingerprint."""
     return "; ".join(filter(None, (*_lastingly_refused(spec, engines), _network_refusal(spec, engines))))
 
 
 def is_refused_for_good(spec: WorkloadSpec, engines: Sequence[EngineState]) -> bool:
-    """Whether any of that is so until the spec is another; a network may come by itself."""
+    """Whether a refusal lasts until the spec changes. An engine upgrade can end the one for networks."""
     return any(_lastingly_refused(spec, engines))
 
 
@@ -294,7 +289,7 @@ def _always_refused(spec: WorkloadSpec) -> tuple[str, ...]:
 
 
 RESCHEDULE_LABEL = "com.docker.swarm.reschedule-policies"
-"""With it a classic Swarm manager makes a container of a lost node anew itself, as skep does (5.4, 9)."""
+"""Makes a classic Swarm manager replace the containers of a lost node, which skep also does (semantics.md 5.4)."""
 
 
 def _classic_refused(spec: WorkloadSpec, engines: Iterable[EngineState]) -> tuple[str, ...]:
@@ -333,13 +328,13 @@ def _network_refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
 
 
 def _api(engine: EngineState) -> tuple[int, ...]:
-    """The version as numbers; one that can't be read counts as old."""
+    """The API version as numbers. An unreadable version counts as old."""
     parts = engine.api_version.split(".")
     return tuple(map(int, parts)) if all(p.isdecimal() for p in parts) else (0,)
 
 
 def endpoint_refusal(kind: ClusterKind, cluster: str, engines: Sequence[EngineState]) -> str:
-    """What is wrong with the endpoints of a cluster, and what to do; empty where workloads can live on it."""
+    """The reason why a cluster's endpoints cannot run workloads, with advice; empty if they can."""
     told = [e for e in engines if e.kind is not ClusterKind.UNKNOWN]
     if kind is ClusterKind.WORKER:
         return f"cluster {cluster} lists only workers of a Swarm ({_sources(told)}): list the managers instead"
@@ -363,13 +358,13 @@ def _sources(engines: Iterable[EngineState]) -> str:
     return ", ".join(e.source for e in engines)
 
 
-# --- what is seen -------------------------------------------------------------------------------------------------
+# --- Observed containers
 
 
 def life_of(container: Container) -> Life:
-    """W28: one that was only created does not run, and can be started.
+    """A container's life. A container that was only created is STOPPED and can be started (W28).
 
-    A classic Swarm lists what is on a node that does not answer, and does not know how it is (5.4).
+    Classic Swarm lists the containers of an unreachable node as unknown (semantics.md 5.4).
     """
     return _LIVES.get(container.state, Life.RUNNING)
 
@@ -378,7 +373,7 @@ _LIVES = {"created": Life.STOPPED, "exited": Life.DEAD, "dead": Life.DEAD, "unkn
 
 
 def health_of(container: Container) -> Health:
-    """W37; one that runs and has no health check is as well as can be known."""
+    """A container's health. A running container without a health check is healthy (W37)."""
     if container.state != "running":
         return Health.UNKNOWN
     return _HEALTHS.get(container.health, Health.UNKNOWN)
@@ -388,26 +383,23 @@ _HEALTHS = {"": Health.HEALTHY, "healthy": Health.HEALTHY, "unhealthy": Health.U
 
 
 def detail_of(container: Container) -> str:
-    """What a user should know of it beyond its life: `exited with code 137`; empty when there is nothing."""
+    """Extra status for users, such as `exited with code 137`; may be empty."""
     if life_of(container) is Life.DEAD:
         return f"exited with code {container.exit_code}" if container.exit_code is not None else "exited"
     return container.state if container.state in ("paused", "restarting") else ""
 
 
 def is_unowned(container: Container) -> bool:
-    """W21: whether nobody has it: it bears a workload's name alone, as all did that the state manager of 2015 made."""
+    """Whether a container has a workload's name label but no owner, like those of the 2015 state manager (W21)."""
     return STATE_LABEL in container.labels and OWNERS.isdisjoint(container.labels)
 
 
 def is_task(container: Container) -> bool:
-    """Whether it is a task of a Swarm's service."""
+    """Whether a container is a task of a Swarm service."""
     return TASK_LABEL in container.labels
 
 
-# --- Whether a container that is there was made from what would be sent now: by what its engine tells of it.
-#
-# Needed where the hash that a container bears can't be checked, since its key is lost with the state. Both sides are
-# brought into one form: what the image brings by itself is added to ours, as an engine does when it makes a container.
+# --- Comparing a container with its spec
 
 _OWN_LABELS = OWNERS | {FINGERPRINT_LABEL, FORMAT_LABEL}
 
@@ -427,15 +419,16 @@ _HOST_FIELDS = (
     "Privileged",
     "RestartPolicy",
 )
-"""What skep may ever have asked for, and what a person would notice. All else is the engine's own choice."""
+"""HostConfig fields that skep sets or that a user would notice. The engine chooses the rest."""
 
 _DEFAULT_NETWORKS = ("", "default", "bridge")
 
 
 def is_like(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
-    """Whether `live`, an answer of GET /containers/ID/json, comes of the body `ours`.
+    """Whether `live`, a response of GET /containers/ID/json, was created from the body `ours`.
 
-    `image`: the Config of the image that it runs. Which image that is has to be compared apart, by its ID.
+    Used when the fingerprint cannot be checked because its key was lost with the state. The defaults of `image`, the
+    image's Config, are added to `ours` as an engine would. The caller compares the image ID.
     """
     config, host = _mapping(live.get("Config")), _mapping(live.get("HostConfig"))
     ours_host = _mapping(ours.get("HostConfig"))
@@ -448,12 +441,12 @@ def is_like(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
 
 
 def image_asked_for(live: JsonObject) -> str:
-    """The image as it was named when the container was made."""
+    """The image name with which the container was created."""
     return str(_mapping(live.get("Config")).get("Image") or "")
 
 
 def _of_config(config: JsonObject, image: JsonObject) -> JsonObject:
-    """The parts that an image has a say in, with what it says where the container does not."""
+    """The container's Config with the image's defaults filled in."""
     own_start = bool(config.get("Entrypoint"))
     start = config.get("Entrypoint") or image.get("Entrypoint")
     return {
@@ -489,8 +482,7 @@ def _chosen(host: JsonObject) -> dict[str, Json]:
 
 
 def _same(ours: Json, live: Json) -> bool:
-    """Engines write some objects with more fields than they were given; what we gave has to be there, and no more
-    entries in a list."""
+    """Whether `live` contains `ours`. Engines may add fields to objects, but no items to lists."""
     if isinstance(ours, Mapping) and isinstance(live, Mapping):
         return all(_same(value, live.get(name)) for name, value in ours.items()) and _keys(live) <= _keys(ours)
     if _is_list(ours) and _is_list(live):
@@ -500,7 +492,7 @@ def _same(ours: Json, live: Json) -> bool:
 
 
 def _keys(live: Mapping[str, Json]) -> set[str]:
-    """Names that tell of something asked for: engines add only details in camel case to what they were given."""
+    """Keys that stand for a request: host fields and ports. Engines add only other keys."""
     return {name for name in live if name in _HOST_FIELDS or "/" in name}
 
 
@@ -510,7 +502,7 @@ def _network(host: JsonObject) -> str:
 
 
 def _ends(given: JsonObject, name: str = "") -> set[str]:
-    """The networks that a container was given an end on."""
+    """The networks on which a container has an endpoint."""
     told = given.get(name) if name else _mapping(given.get("NetworkingConfig")).get("EndpointsConfig")
     return set(_mapping(told))
 

@@ -1,7 +1,7 @@
-"""What Docker refuses of a workload that is well-formed: the one place that knows it before a cluster is asked.
+"""Finds values in a well-formed workload that Docker would reject, before a cluster is contacted.
 
-Asked of what people send, never of what is stored: that a cluster refuses itself, in its own words. The limits are
-those of Docker Engine 20.10 to 28.5 and of SwarmKit (manager/controlapi/service.go, manager/constraint/constraint.go).
+Only new input is checked; for stored specs, the cluster reports its own error. The limits are those of Docker Engine
+20.10 to 28.5 and of SwarmKit (manager/controlapi/service.go, manager/constraint/constraint.go).
 """
 
 import posixpath
@@ -18,10 +18,10 @@ LIMIT_NANO_CPUS_MIN = 10_000_000
 """A hundredth of a core: the kernel refuses a smaller quota, and so the container never starts."""
 
 MEMORY_MIN = 6 * 1024 * 1024
-"""The Engine refuses to create a container with less; SwarmKit takes 4 MiB, and its tasks are rejected."""
+"""The Engine's minimum. SwarmKit accepts 4 MiB, but the tasks are then rejected."""
 
 ARGUMENT_MAX = 128 * 1024 - 1
-"""The kernel starts no program with a longer argument or variable (MAX_ARG_STRLEN)."""
+"""The kernel's limit for one argument or variable (MAX_ARG_STRLEN)."""
 
 REPOSITORY_MAX = 255
 """Characters of an image's name without tag and digest (distribution/reference)."""
@@ -38,7 +38,7 @@ _NOT_FOR_SERVICES = {
 
 
 def faults_on(kind: ClusterKind, spec: WorkloadSpec) -> Iterator[Fault]:
-    """What clusters of this kind would refuse for good, by field. Of an unknown kind: what all would."""
+    """The fields that this kind of cluster rejects. For an unknown kind, those that every cluster rejects."""
     yield from _always(spec)
     if kind is ClusterKind.SWARM:
         yield from _on_swarm(spec)
@@ -70,7 +70,7 @@ def _repository(image: str) -> str:
 
 
 def _mounts(mounts: Sequence[Mount]) -> Iterator[Fault]:
-    """The Engine compares what paths mean, not how they are written."""
+    """The Engine compares normalised paths."""
     first: dict[str, int] = {}
     for index, mount in enumerate(mounts):
         target = posixpath.normpath(f"/{mount.target.lstrip('/')}")
@@ -95,7 +95,7 @@ def _is_long(text: str) -> bool:
 
 
 def _of_nodes(spec: WorkloadSpec) -> Iterator[Fault]:
-    """Placeholders that nobody can fill before the manager has chosen a node."""
+    """Node placeholders cannot be filled before the manager has chosen a node."""
     texts = {f"Env.{name}": value for name, value in spec.env}
     for index, mount in enumerate(spec.mounts):
         texts |= {f"Mounts[{index}].Source": mount.source, f"Mounts[{index}].Target": mount.target}

@@ -1,4 +1,4 @@
-"""A plan while it is being written: what earlier steps decided limits what later ones may."""
+"""A plan under construction. The actions of earlier steps limit those of later steps."""
 
 from collections.abc import Collection
 from dataclasses import replace
@@ -11,13 +11,13 @@ from skep.planner.members import ENDED, Census, is_current, is_kept, proven_s
 from skep.planner.placement import Places
 
 BURST_MAX = 500
-"""semantics.md W8: of one key no more is done at once. All of it is written down before it begins."""
+"""Most actions in flight for one object. Each is stored before it starts (W8)."""
 
 
 class Young:
-    """Numbered members that are well and have not proven it yet (W44), but for those whose removal is drafted.
+    """Numbered members that are healthy but not proven yet, except those drafted for removal (W44).
 
-    `longest_s`: for how long one of them has been well at most; None where there are none.
+    `longest_s` is the longest healthy time among them; None if there are none.
     """
 
     def __init__(self, census: Census) -> None:
@@ -28,13 +28,13 @@ class Young:
         self.longest_s = max((m.well_s for m in young), default=None)
 
     def leave(self, member: Member) -> None:
-        """Its removal was drafted."""
+        """Account for a drafted removal."""
         self.current.discard(member.id)
         self.outdated.discard(member.id)
 
 
 class Draft:
-    """Collects actions and notes; the only mutable value of the planner, and it never leaves it."""
+    """Collects actions and notes. It is mutable, and never leaves the planner."""
 
     def __init__(self, census: Census, now_s: float) -> None:
         self.census = census
@@ -43,49 +43,49 @@ class Draft:
         self._notes: dict[Note, None] = {}
         self.wake_s: float | None = None
         self.unwanted: set[str] = set()
-        """Surplus members, also those that can't be removed yet: nothing is invested in them."""
+        """Surplus members, including those that cannot be removed yet. They are not restarted."""
         self.openings: set[str] = set()
-        """Numbered slots that are to be filled, also those that can't be yet."""
+        """Numbered slots to fill, including those that must wait."""
         self.removals = census.removing
         self.creations = 0
-        """Drafted ones; `removals` are those under way and drafted."""
+        """Drafted creations. `removals` also includes those in flight."""
         self.kept_openings: set[str] = set()
-        """Those of `openings` that are to be filled as before the roll."""
+        """The `openings` to fill from the settled template."""
         self.kept_creations = 0
-        """Drafted ones of the settled template."""
+        """Drafted creations from the settled template."""
         self._paced = 0
-        """Drafted creations that a batch counts: one on a source that is asked alone is a question of its own."""
+        """Drafted creations that count towards the batch. Those on throttled sources do not."""
         self.total = len(census.staying) + len(census.creating)
-        """How many there would be if all that is under way or drafted succeeded."""
+        """The member count once all drafted and in-flight actions succeed."""
         self.going = sum(m.life not in ENDED for m in census.leaving)
-        """Those under way out, and those whose removal is drafted: they are still there (W42)."""
+        """Members whose removal is drafted or in flight. They still count against the surge (W42)."""
         self.young = Young(census)
         self.available = census.available
-        """How many would serve if all drafted removals were carried out now."""
+        """Healthy members left after the drafted removals."""
 
     @cached_property
     def places(self) -> Places:
-        """Where numbered members may be made."""
+        """The sources on which numbered members may be created."""
         return Places(self.census, self.now_s)
 
     @cached_property
     def awaited(self) -> frozenset[str]:
-        """Members of the settled template that the roll leaves alone, for nothing new is available."""
+        """Starting members of the settled template. The rollout keeps them until a new member is available."""
         return members.awaited(self.census, self.now_s)
 
     @property
     def kept_waiting(self) -> int:
-        """How many places are held for those that are to be made as before the roll."""
+        """The number of slots that are reserved for the settled template and not filled yet."""
         return len(self.kept_openings) - self.kept_creations
 
     def hold_as_before(self, slots: Collection[str]) -> None:
-        """These are to be filled as before the roll, also if they can't be yet."""
+        """Reserve slots for the settled template, even if they cannot be filled yet."""
         self.openings.update(slots)
         self.kept_openings.update(slots)
 
     @cached_property
     def creations_max(self) -> int:
-        """How many may be begun in this plan: W9 for numbered members, N39 for all."""
+        """The most creations that this plan may start (W9, N39)."""
         census = self.census
         if census.desired.numbered:
             return placement.batch(census)
@@ -93,24 +93,24 @@ class Draft:
 
     @property
     def notes(self) -> tuple[Note, ...]:
-        """Each only once."""
+        """The notes, without duplicates."""
         return tuple(self._notes)
 
     def note(self, kind: NoteKind, subject: str = "", detail: str = "", retry_s: float = 0.0) -> None:
         self._notes[Note(kind, subject, detail, retry_s)] = None
 
     def note_hold(self) -> None:
-        """Why nothing may be made, and whether that is to be waited for."""
+        """Note why creation is blocked: a permanent refusal or a temporary hold."""
         desired = self.census.desired
         self.note(NoteKind.ROLL_REFUSED if desired.refused else NoteKind.HELD, detail=desired.hold)
 
     def note_silent(self, sources: Collection[str], detail: str = "") -> None:
-        """`a, b do not answer`, and what follows from that."""
+        """Note `a, b are unreachable`, followed by `detail`."""
         told = f"{', '.join(sorted(sources))} {'is' if len(sources) == 1 else 'are'} unreachable"
         self.note(NoteKind.SOURCE_SILENT, detail=f"{told}: {detail}" if detail else told)
 
     def wake_in(self, seconds: float) -> None:
-        """Time alone may change the answer this much later."""
+        """Ask for another reconcile after at most `seconds`."""
         self.wake_s = seconds if self.wake_s is None else min(self.wake_s, seconds)
 
     def untouched(self) -> tuple[Member, ...]:
@@ -119,13 +119,13 @@ class Draft:
         return tuple(m for m in self.census.free if m.id not in named)
 
     def try_act(self, action: Action) -> bool:
-        """Add the action unless the same on this subject failed a moment ago, or so much is under way already (W8)."""
+        """Add the action unless it is in back-off or too many actions are in flight (W8)."""
         if len(self.census.ledger.entries) + len(self.actions) >= BURST_MAX:
             return False
         return not self.backing_off(action.member, action.kind) and self.try_change(action)
 
     def try_change(self, action: Action) -> bool:
-        """Add the action unless it would put a quorum at risk; then the reason is noted."""
+        """Add the action. If it would risk the quorum, note the reason instead."""
         refusal = quorum.refusal(self.census, self.actions, action)
         if refusal is not None:
             self._notes[refusal] = None
@@ -156,9 +156,9 @@ class Draft:
         self.actions.append(action)
 
     def remove(self, member: Member, reason: Reason, *, limit: int) -> bool:
-        """Drain what serves, destroy what does not; at most `limit` removals of this key at a time (N15).
+        """Drain a running member or destroy any other, with at most `limit` removals at a time (N15).
 
-        What was not made by skep is adopted before it is removed, unless its whole key goes.
+        A member that skep did not create must be adopted first, unless its whole object is deleted.
         """
         not_ours = member.foreign and member.life is not Life.GONE and reason is not Reason.REMOVED
         unheard = member.life is Life.DEAD and member.source in self.census.observed.silent
@@ -173,7 +173,7 @@ class Draft:
         return self.try_change(Action(kind, reason, member.slot, member.id))
 
     def _may_drain(self, member: Member) -> bool:
-        """N15: of all groups of a Swarm one machine is away at a time. One that does not serve is not missed."""
+        """Healthy machines are drained one at a time across all groups of a Swarm (N15)."""
         desired = self.census.desired
         if not member.healthy or not desired.drains_max:
             return True
@@ -184,7 +184,7 @@ class Draft:
         return under_way + sum(a.kind is ActionKind.DRAIN for a in self.actions) < desired.drains_max
 
     def create(self, slot: str | None, reason: Reason) -> bool:
-        """After a failure one creation is tried at a time (W33); never more than the limit are in flight (N39)."""
+        """Add a creation within the parallel limit. After a failure, try one at a time (N39, W33)."""
         failure = self.backing_off(slot or "", ActionKind.CREATE)
         limit = self.creations_max
         if slot is None and self.census.failure("", ActionKind.CREATE):
@@ -194,14 +194,14 @@ class Draft:
         return self.try_change(Action(ActionKind.CREATE, reason, slot))
 
     def _is_full(self) -> bool:
-        """W42: what is being removed is there until it is gone, and so takes room of the surge."""
+        """Whether the surge is used up. Members being removed count until they are gone (W42)."""
         desired = self.census.desired
         return self.total + self.going >= desired.size + desired.max_surge
 
     def create_numbered(self, slot: str, reason: Reason, *, kept: bool = False) -> bool:
-        """One more of a batch (W9), on a source that has a place for it; where none has, that is noted.
+        """Add a creation to the batch, or note that no source has room (W9).
 
-        `kept`: of the settled template, which no refusal of the new one holds up.
+        `kept` selects the settled template, which is not delayed by failures of the new one.
         """
         desired, alone = self.census.desired, self._asked_alone(kept)
         full = self.census.creations + self.creations >= desired.limits.parallel
@@ -228,7 +228,7 @@ class Draft:
         return self.backing_off("", ActionKind.CREATE) is not None
 
     def _note_nowhere(self) -> None:
-        """One that owes an answer to a creation may answer to all else; those that are silent were told of before."""
+        """Note why no source can take a replica. Sources that are wholly unreachable were noted earlier."""
         mute = set(self.places.silent) - self.census.observed.silent
         if mute:
             self.note_silent(mute)
@@ -236,7 +236,7 @@ class Draft:
             self.note(NoteKind.UNPLACEABLE, detail="no eligible engine is free")
 
     def backing_off(self, subject: str, kind: ActionKind) -> Failure | None:
-        """The failure that forbids this act for now or for good, noted; None where it may be tried."""
+        """Note and return the failure that blocks this action; None if the action may run."""
         failure = self.census.failure(subject, kind)
         if failure is not None and failure.refused:
             self.note(NoteKind.ROLL_REFUSED, detail=failure.message)

@@ -1,6 +1,6 @@
-"""What comes next for each member of a key, and when, in words: for people, from what the planner decides on.
+"""Describes what happens next to each member, and when, from the planner's inputs.
 
-It decides nothing. What is under way is told by the ledger's entry; here stands what follows by itself or by time.
+The forecast decides nothing. Actions already in flight are described by their ledger entries.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,9 +12,10 @@ from skep.model.plan import ActionKind, NoteKind, Plan
 from skep.model.state import EVERYTHING, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
 from skep.planner import members
 from skep.planner.health import is_sick, patience_left_s
-from skep.planner.members import ENDED, Census, is_count, is_current, is_evidence, is_newer, proven_s, take
+from skep.planner.members import ENDED, Census, is_count, is_current, is_evidence, last_exited, proven_s, take
 from skep.planner.messages import AS_BEFORE, of_source
 from skep.planner.placement import Places
+from skep.planner.planner import taken_slots
 from skep.planner.replicas import candidates, candidates_as_before
 from skep.planner.restarts import is_exhausted
 
@@ -25,9 +26,9 @@ KEPT = "kept for its logs"
 
 @dataclass(frozen=True, slots=True)
 class Next:
-    """`text` goes on without a subject: `replaced`; empty when nothing is to be expected of it.
+    """A member's next step. `text` has no subject (`replaced`), and is empty if nothing is expected.
 
-    `at_s` is on the planner's clock, 0 where no time but an event decides. `error`: what went wrong last.
+    `at_s` is on the planner's clock; 0 if the step waits for an event. `error` is the last error.
     """
 
     text: str = ""
@@ -37,7 +38,7 @@ class Next:
 
 @dataclass(frozen=True, slots=True)
 class Opening:
-    """A member that is wanted and not there. `entry` makes it just now; without one, nothing has begun yet."""
+    """A missing member. `entry` is its creation, if that has started."""
 
     slot: str
     next: Next
@@ -46,8 +47,10 @@ class Opening:
 
 @dataclass(frozen=True)
 class Outlook:
-    """What comes next after one look. `look_s` is when that was, `now_s` the moment of asking, both on the planner's
-    clock. `lost_s`: when each source that does not answer is to count as lost."""
+    """The forecast from one observation, taken at `look_s` and read at `now_s`, both on the planner's clock.
+
+    `lost_s` gives the time at which each unreachable source will count as lost.
+    """
 
     desired: Desired
     observed: Observed
@@ -58,7 +61,7 @@ class Outlook:
     lost_s: Mapping[str, float]
 
     def of(self, member: Member) -> Next:
-        """What comes next for a member; nothing where what is under way says it all."""
+        """A member's next step; empty if there is only the action in flight."""
         entry = self.entry_of(member)
         if entry is not None:
             return self._again(entry)
@@ -75,24 +78,23 @@ class Outlook:
         return self._of_numbered(member) if self.desired.numbered else self._of_machine(member)
 
     def entry_of(self, member: Member) -> Entry | None:
-        """What is under way on it, its creation included."""
+        """The action in flight on a member, including its creation."""
         return self._entries.get(member.id) or self._entries.get(member.request)
 
     @cached_property
     def openings(self) -> tuple[Opening, ...]:
-        """Those that are wanted and not there, and those above the size that a roll makes next; empty where nobody
-        knows who is there. Of cattle, which have no names, each has an empty slot."""
+        """Missing members and the rollout's next surge; empty if the listing failed. Cattle have empty slots."""
         if EVERYTHING in self.observed.silent or self.desired.in_place:
             return ()
         begun = [Opening(e.slot or "", self._again(e), e) for e in self._census.creating]
         return (*begun, *(Opening(slot, self._opened(slot)) for slot in self._empty()))
 
     def restarts(self, slot: str | None) -> Failure | None:
-        """How often those of a numbered slot ended in a row (W30), and how the last one did."""
+        """A numbered slot's count of consecutive exits, with the last message (W30)."""
         failure = self._census.failure(slot or "", ActionKind.START)
         return failure if failure is not None and is_count(failure) and failure.count else None
 
-    # --- what both kinds have in common ------------------------------------------------------------------------------
+    # --- Shared by containers and machines
 
     @cached_property
     def _census(self) -> Census:
@@ -100,17 +102,17 @@ class Outlook:
 
     @cached_property
     def _entries(self) -> Mapping[str, Entry]:
-        """By the member that they are acted on, or the request that it was made under."""
+        """Ledger entries by member ID and by request ID."""
         entries = self.ledger.entries
         return {e.request: e for e in entries} | {e.member: e for e in entries if e.member}
 
     @cached_property
     def _failures(self) -> Mapping[str, Failure]:
-        """By subject, those that wait to be tried again."""
+        """Failures in back-off, by subject."""
         return {f.subject: f for f in self.ledger.failures if f.subject and f.retry_s > self.now_s}
 
     def _again(self, entry: Entry) -> Next:
-        """After a failure it is carried on later: a creation of a numbered member as its source, or the key, may."""
+        """The retry of a failed action. A numbered creation waits for the back-off of its source and of its object."""
         subjects = [entry.member or entry.slot or ""]
         if entry.kind is ActionKind.CREATE:
             subjects = [entry.source, ""] if self.desired.numbered else [entry.slot or ""]
@@ -121,7 +123,7 @@ class Outlook:
         return Next("retried", due.retry_s, due.message) if due.retry_s > self.now_s else Next(error=due.message)
 
     def _held(self, member: Member) -> str:
-        """What the planner noted of this very member, or of all that are to go."""
+        """The reason why this member, or the whole deletion, is on hold."""
         if self.desired.removed and self.desired.hold_removal:
             return self.desired.hold_removal
         noted = {NoteKind.WAITING_FOR_QUORUM, NoteKind.HELD, NoteKind.ROLL_REFUSED}
@@ -129,7 +131,7 @@ class Outlook:
         return next((n.detail for n in self.plan.notes if n.kind in noted and n.subject in names), "")
 
     def _unheard(self, member: Member) -> Next:
-        """W35, W36."""
+        """The next step for a member on an unreachable source (W35, W36)."""
         if self.observed.partitioned:
             return Next("kept: most engines are unreachable; assuming a network partition")
         if self.desired.removed or not self.desired.numbered:
@@ -155,15 +157,14 @@ class Outlook:
             return (*self._kept_numbers, *self._empty_numbers(max(room, self._room_to_roll()) - kept))
         if desired.slots is None:
             return [""] * max(0, room)
-        holders = (*census.staying, *census.leaving, *census.gone)
-        taken = {m.slot for m in holders} | {e.slot for e in census.creating}
+        taken = taken_slots(census)
         return [slot for slot in desired.slots if slot not in taken]
 
-    # --- numbered ones -----------------------------------------------------------------------------------------------
+    # --- Containers
 
     @cached_property
     def _kept_numbers(self) -> Sequence[str]:
-        """Which ones `slots.fill_as_before` would take."""
+        """The slots that `replicas.fill_as_before` would take."""
         census, desired = self._census, self.desired
         room = desired.size + desired.max_surge - len(census.staying) - len(census.creating)
         room = min(room, members.short(census, census.available, self.now_s))
@@ -178,7 +179,7 @@ class Outlook:
         return members.applies(self._census, self.now_s)
 
     def _empty_numbers(self, room: int) -> Sequence[str]:
-        """Which ones `slots.fill` would take then."""
+        """The slots that `replicas.fill` would take after that."""
         held, vacated = self._taken_numbers
         return list(islice(candidates(self._census, held.union(self._kept_numbers), vacated), max(0, room)))
 
@@ -213,7 +214,7 @@ class Outlook:
         return self._placed(why, kept)
 
     def _placed(self, why: str, kept: bool) -> Next:
-        """What is waited for to find it a place (W32, W34)."""
+        """The next step for a replica that needs an engine (W32, W34)."""
         places, pulls = Places(self._census, self.now_s), self._census.pulls
         if places.choose(kept) is not None:
             return Next("created next", error=why)
@@ -238,7 +239,7 @@ class Outlook:
         return Next(UNTIL_RESUMED) if coming == Next() and self.desired.withheld else coming
 
     def _of_new(self, member: Member) -> Next:
-        """W37, W44."""
+        """The next step for an up-to-date container (W37, W44)."""
         if member.health is Health.UNHEALTHY:
             held = self.desired.hold
             return Next(f"kept: {held}") if held else Next("stopped and replaced")
@@ -264,12 +265,8 @@ class Outlook:
 
     @cached_property
     def _last_dead(self) -> Mapping[str | None, Member]:
-        """The newest of each slot, which stands for it until the next one is begun."""
-        last: dict[str | None, Member] = {}
-        for member in self._census.dead:
-            if member.slot not in last or is_newer(member, last[member.slot]):
-                last[member.slot] = member
-        return last
+        """The last exited container represents its slot until the next creation starts."""
+        return last_exited(self._census.dead)
 
     @cached_property
     def _successors(self) -> Mapping[str, Next]:
@@ -280,7 +277,7 @@ class Outlook:
         return frozenset({m.slot for m in self._census.staying} | {e.slot for e in self._census.creating})
 
     def is_told_by_the_dead(self, opening: Opening) -> bool:
-        """Whether the last one that ended in its slot says already what comes next there."""
+        """Whether the row of the slot's last exited container already shows the next step."""
         return opening.entry is None and bool(opening.slot) and opening.slot in self._last_dead
 
     def _of_old(self, member: Member) -> Next:
@@ -292,7 +289,7 @@ class Outlook:
             return Next(f"kept while it starts ({AS_BEFORE})")
         return Next("removed when a new replica is available" if member.healthy else "removed")
 
-    # --- machines ----------------------------------------------------------------------------------------------------
+    # --- Machines
 
     def _of_slot(self, slot: str) -> Next:
         failure = self._census.failure(slot, ActionKind.CREATE)

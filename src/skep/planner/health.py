@@ -1,4 +1,4 @@
-"""How long members are unhealthy, and replacing them."""
+"""Restarts stopped members, replaces unhealthy ones, and tracks how long each has been unhealthy (semantics.md 4.6)."""
 
 from dataclasses import dataclass, replace
 
@@ -8,11 +8,9 @@ from skep.model.state import EVERYTHING, HEALTH, Desired, Health, Life, Member, 
 from skep.planner.draft import Draft
 from skep.planner.members import Census, health_known, is_current, is_unheard
 
-# --- Bringing back what stopped, and replacing what stays sick (semantics.md 4.6).
-
 
 def start_stopped(draft: Draft) -> None:
-    """A stopped member with its disk is started before it is replaced; managers always (architecture.md)."""
+    """Restart stopped machines. Replace a machine after too many failed starts, unless it is a manager."""
     for member in draft.untouched():
         if member.life is not Life.STOPPED or _is_not_worth_it(draft, member):
             continue
@@ -23,7 +21,7 @@ def start_stopped(draft: Draft) -> None:
 
 
 def _is_not_worth_it(draft: Draft, member: Member) -> bool:
-    """Surplus that merely waits for its removal; a manager's vote may be needed even then."""
+    """Surplus machines are not restarted, except managers, whose vote may be needed."""
     return member.id in draft.unwanted and not _votes(draft.census.desired)
 
 
@@ -37,7 +35,7 @@ def _start_is_hopeless(census: Census, member: Member) -> bool:
 
 
 def replace_sick(draft: Draft) -> None:
-    """Replace one at a time (N29), and none where so many are sick that the fault must lie elsewhere (N28)."""
+    """Replace unhealthy machines one at a time. If too many are unhealthy, assume another cause (N28, N29)."""
     census = draft.census
     if not health_known(census.observed) or census.desired.in_place or census.desired.hold:
         return
@@ -53,7 +51,7 @@ def replace_sick(draft: Draft) -> None:
 
 
 def start_created(draft: Draft) -> None:
-    """W28: a numbered member that was made and not started is started, or removed where that is of no use."""
+    """Start containers that were only created. Remove them if they are outdated or failed to start (W28)."""
     census, limit = draft.census, draft.census.desired.limits.parallel
     for member in draft.untouched():
         if member.life is not Life.STOPPED or member.id in draft.unwanted:
@@ -67,10 +65,9 @@ def start_created(draft: Draft) -> None:
 
 
 def stop_sick(draft: Draft) -> None:
-    """W37: what is unhealthy serves no more, and counts as ended from then on, so that W30 sets the pace.
+    """Stop unhealthy containers. Each stop counts as an exit, so the restart back-off applies (W30, W37).
 
-    All of them at once: it takes nothing from anybody, and its successor comes one, two, four at a time (W9). A job
-    ends by itself, and says then how it went.
+    All are stopped at once, which costs no capacity; replacements come in batches (W9). Jobs are left to exit.
     """
     desired = draft.census.desired
     if not health_known(draft.census.observed) or desired.hold or desired.once:
@@ -87,14 +84,14 @@ def stop_sick(draft: Draft) -> None:
 
 
 def is_sick(desired: Desired, member: Member) -> bool:
-    """N27: unhealthy for five minutes, or never healthy within the start-up time."""
+    """Whether a member has been unhealthy for too long, or was not healthy within the start-up time (N27)."""
     if member.life is not Life.RUNNING and member.life is not Life.PENDING:
         return False
     return member.sick_s > 0 and member.sick_s >= _patience_s(desired, member)
 
 
 def patience_left_s(desired: Desired, member: Member) -> float:
-    """For how much longer it may be unwell before it is replaced (N27)."""
+    """Seconds until an unhealthy member is replaced (N27)."""
     return _patience_s(desired, member) - member.sick_s
 
 
@@ -105,7 +102,7 @@ def _patience_s(desired: Desired, member: Member) -> float:
 
 
 def _brake(desired: Desired) -> int:
-    """N28: at most a third of the group, and at least one. A single manager is all of its group, see `managers`."""
+    """Replacement stops above this many unhealthy members (N28). `quorum` protects a single manager."""
     return max(1, desired.size // 3)
 
 
@@ -115,17 +112,17 @@ def _wake_for_the_next(draft: Draft) -> None:
             draft.wake_in(_patience_s(draft.census.desired, member) - member.sick_s)
 
 
-# --- For how long members have been well or unwell, and were heard of: what can't be observed in a single look.
+# --- Health timers
 
 SILENCE_S = 30.0
-"""A shorter one holds nothing up (semantics.md W35)."""
+"""Shorter outages do not extend a rollout's deadline (W35)."""
 
 _OUT_OF_SIGHT = frozenset({Life.GONE, Life.UNKNOWN})
 
 
 @dataclass(frozen=True, slots=True)
 class _Since:
-    """Since when a member has been as it is now, on the monotonic clock."""
+    """The start of a member's current state, on the monotonic clock."""
 
     well: bool
     dead: bool
@@ -133,7 +130,8 @@ class _Since:
 
 
 class Sickness:
-    """Counted on the monotonic clock while the key is watched; a restart begins anew, which only makes it patient."""
+    """Tracks how long members have been healthy or unhealthy. A restart resets the timers, which only delays
+    actions."""
 
     def __init__(self) -> None:
         self._since: dict[Key, dict[str, _Since]] = {}
@@ -142,8 +140,7 @@ class Sickness:
         self._silent_since: dict[Key, float] = {}
 
     def timed(self, desired: Desired, observed: Observed, now_s: float) -> Observed:
-        """The same with `heard_s`, and members with `sick_s` and `well_s`. While nobody can say how they are, no time
-        passes for them."""
+        """Fill in `heard_s`, `sick_s` and `well_s`. The members' timers stop while health is unknown."""
         key = desired.key
         since = self._since.setdefault(key, {})
         told = HEALTH not in observed.silent
@@ -158,7 +155,7 @@ class Sickness:
         return replace(observed, members=members, heard_s=self._heard_s(desired, observed, now_s))
 
     def _heard_s(self, desired: Desired, observed: Observed, now_s: float) -> float:
-        """What is silent for a moment and heard again was heard all the time."""
+        """Seconds since the last outage, ignoring short ones."""
         key = desired.key
         if is_unheard(desired, observed):
             self._silent_since.setdefault(key, now_s)
@@ -168,7 +165,7 @@ class Sickness:
         return now_s - self._heard_since.setdefault(key, now_s)
 
     def unchanged(self, key: Key, now_s: float) -> None:
-        """A look that saw every member as the last one did."""
+        """Record an observation in which no member changed."""
         self._last_look[key] = now_s
 
     def forget(self, key: Key) -> None:
@@ -179,7 +176,7 @@ class Sickness:
 
 
 def _timed(since: dict[str, _Since], member: Member, now_s: float, told: bool) -> Member:
-    """For how long one has been dead orders the dead of a slot: clocks of engines differ, and are set back."""
+    """Exited members are timed too, to order them: engine clocks differ and can be set back."""
     known, dead = since.get(member.id), member.life is Life.DEAD
     if member.life in _OUT_OF_SIGHT:
         if known is not None and not known.dead:

@@ -1,4 +1,7 @@
-"""Independent check of every plan."""
+"""Checks every plan against the safety rules before its first action runs.
+
+The check shares no code with the planner and does its own counting. The duplication is deliberate.
+"""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -6,14 +9,25 @@ from collections.abc import Iterator
 from skep.model.plan import REMOVALS, Action, ActionKind, Plan, Reason
 from skep.model.state import EVERYTHING, HEALTH, Desired, Entry, Health, Ledger, Life, Member, Observed, Phase, Role
 
-# --- The world as the linter of plans counts it, apart from the planner.
-
 ENDED = (Life.GONE, Life.DEAD)
 
 
+PROVEN_S = 2.0
+"""Default healthy time before a new container may take the place of an old one (W44)."""
+
+
+def check_plan(plan: Plan, desired: Desired, observed: Observed, ledger: Ledger) -> tuple[str, ...]:
+    """Describe each rule that the plan would break; empty for a safe plan."""
+    view = View(plan, desired, observed, ledger)
+    return tuple(fault for rule in _RULES for fault in rule(view))
+
+
 class View:
-    """`alive` and not being removed, `leaving` if they are; `promised`: creations under way that nobody has seen;
-    `taken` by this plan, and `staying` after it."""
+    """The check's own classification of members.
+
+    `alive` members are not being removed; `leaving` ones are. `promised` are creations in flight that are not listed
+    yet. This plan removes `taken` and leaves `staying`.
+    """
 
     def __init__(self, plan: Plan, desired: Desired, observed: Observed, ledger: Ledger) -> None:
         self.plan, self.desired, self.observed, self.ledger = plan, desired, observed, ledger
@@ -43,11 +57,11 @@ class View:
         return same_template or same_machine
 
 
-# --- What the linter of plans knows of numbered members (semantics.md W9, W24, W30, W35, W38).
+# --- Rules for numbered members
 
 
 def _stops(view: View) -> Iterator[str]:
-    """Only what is unhealthy is stopped, and only where its slot is made anew."""
+    """Only unhealthy numbered members are stopped."""
     for action in view.plan.actions:
         member = view.by_id.get(action.member)
         if action.kind is not ActionKind.STOP or member is None:
@@ -60,7 +74,7 @@ def _stops(view: View) -> Iterator[str]:
 
 
 def _numbers(view: View) -> Iterator[str]:
-    """Every creation fills a slot that nobody bears, is about to bear or has not yet left, and each slot once."""
+    """Every creation fills a free slot, and no slot is filled twice (W24, W38)."""
     if not view.desired.numbered:
         return
     held = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)}
@@ -77,14 +91,14 @@ def _numbers(view: View) -> Iterator[str]:
 
 
 def _is_over(view: View, action: Action) -> bool:
-    """What ended before a roll is no matter of a new one."""
+    """Whether a slot has no restart attempts left. Exits of the settled template do not count for the new one."""
     failure, most = view.failures.get((action.slot or "", ActionKind.START)), view.desired.limits.restarts_max
     counts = failure is not None and (bool(action.fingerprint) or not failure.settled)
     return failure is not None and counts and 0 < most <= failure.count
 
 
 def _sources(view: View) -> Iterator[str]:
-    """W35: nothing is made where nobody answers, where there is no room, or while anything may be there unseen."""
+    """A creation needs a reachable source with room, and container lists from all sources (W35)."""
     if not view.desired.numbered:
         return
     seen, most = view.observed, view.desired.per_source_max
@@ -103,7 +117,7 @@ def _sources(view: View) -> Iterator[str]:
 
 
 def _batches(view: View) -> Iterator[str]:
-    """W9, W10: one, two, four, eight, and after a failure one again. What is made and starts yet was a success."""
+    """Batches grow 1, 2, 4, 8, and return to 1 after a failure. A starting container is a success (W9, W10)."""
     if not view.desired.numbered or not view.creates:
         return
     failed = ("", ActionKind.CREATE) in view.failures
@@ -123,13 +137,13 @@ def _paced(view: View) -> int:
 
 
 def _is_asked_alone(view: View, source: str, settled: bool) -> bool:
-    """Whether it owes an answer, or could not get the image: that of the settled template is another one."""
+    """Whether a source left a creation unanswered or failed to pull this template's image."""
     failure = view.failures.get((source, ActionKind.CREATE))
     return failure is not None and bool(failure.counted or (failure.pull and (failure.settled or not settled)))
 
 
 def _pulls(view: View) -> Iterator[str]:
-    """W32, W33: of a source that could not get the image one try at a time is asked."""
+    """After a failed pull, a source gets one creation at a time (W32, W33)."""
     pulls = {f.subject: f.settled for f in view.ledger.failures if f.pull}
     tries = Counter(e.source for e in view.creating if not view.is_settled(e) or pulls.get(e.source))
     asked = (a.source for a in view.creates if not a.fingerprint or pulls.get(a.source))
@@ -138,12 +152,8 @@ def _pulls(view: View) -> Iterator[str]:
             yield f"{source} could not pull the image and would retry {count + tries[source]} times at once"
 
 
-PROVEN_S = 2.0
-"""What numbered members have to be well for before they make up for old ones, where the spec says nothing (W44)."""
-
-
 def _proofs(view: View) -> Iterator[str]:
-    """W42, W44: for old ones that serve only those make up that have been well for long enough."""
+    """Only proven members can take the place of healthy outdated ones (W42, W44)."""
     desired, reasons = view.desired, (Reason.OUTDATED, Reason.SURPLUS)
     old = {a.member for a in view.removals if a.reason in reasons}
     going = [m for m in view.taken if m.id in old and m.healthy and not view.is_current(m)]
@@ -158,8 +168,10 @@ def _proofs(view: View) -> Iterator[str]:
 
 
 def _as_before(view: View) -> Iterator[str]:
-    """W42, W45: while a roll has proven nothing, what must serve and doesn't is made of the settled template, and no
-    more than that. Who is late is not known here: then they may be made, and need not."""
+    """Until a new member is proven, the settled template fills the gap to the required minimum and no more.
+
+    The check has no clock, so in an overdue rollout it allows these creations without requiring them (W42, W45).
+    """
     made = [a for a in view.creates if a.fingerprint]
     if any(a.fingerprint != view.desired.settled for a in made):
         yield "a replica would be created from neither the desired nor the previous template"
@@ -198,7 +210,7 @@ def _may_serve_soon(view: View, member: Member) -> bool:
 
 
 def _graves(view: View) -> Iterator[str]:
-    """The last dead of a slot that is used, or is to be filled, is kept for its logs."""
+    """A slot that is in use or will be filled keeps its last exited container for the logs."""
     if not view.desired.numbered or view.desired.removed:
         return
     last = _last_dead(view)
@@ -213,7 +225,7 @@ def _graves(view: View) -> Iterator[str]:
 
 
 def _due(view: View, last: dict[str, Member]) -> set[str]:
-    """Slots that ended and are to be filled: the lowest of them, so many as are missing."""
+    """The lowest slots with an exit, one for each missing replica."""
     held = {m.slot for m in view.staying} | {e.slot for e in view.creating} | {a.slot for a in view.creates}
     borne = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)}
     counted = {f.subject for f in view.ledger.failures if f.kind is ActionKind.START and f.counted and f.count}
@@ -227,7 +239,7 @@ def _last_dead(view: View) -> dict[str, Member]:
 
 
 def _dead_ends(view: View) -> Iterator[str]:
-    """What has ended is made anew: it is neither started nor changed."""
+    """An exited container is never restarted or updated."""
     for action in view.plan.actions:
         member = view.by_id.get(action.member)
         if member is not None and member.life is Life.DEAD and action.kind not in REMOVALS:
@@ -235,18 +247,10 @@ def _dead_ends(view: View) -> Iterator[str]:
 
 
 NUMBERED_RULES = (_stops, _numbers, _sources, _batches, _pulls, _proofs, _as_before, _graves, _dead_ends)
-"""Rules that say nothing of groups and services, but that nothing of theirs is stopped."""
+"""For groups and services, these rules only forbid stopping a member."""
 
 
-# --- A linter of plans that stands apart from the planner and runs before the first action.
-#
-# It shares no decision with the planner: it knows only the promises, counts for itself, and says which are broken.
-
-
-def check_plan(plan: Plan, desired: Desired, observed: Observed, ledger: Ledger) -> tuple[str, ...]:
-    """The promises that this plan would break, in words; empty for a good plan."""
-    view = View(plan, desired, observed, ledger)
-    return tuple(fault for rule in _RULES for fault in rule(view))
+# --- Rules for all members
 
 
 def _identity(view: View) -> Iterator[str]:
@@ -255,7 +259,7 @@ def _identity(view: View) -> Iterator[str]:
 
 
 def _subjects(view: View) -> Iterator[str]:
-    """Every act but a creation is on a member that was seen, that nothing is under way on, and only once."""
+    """Every action except a creation names an observed member that has no other action."""
     under_way = {e.member for e in view.ledger.entries if e.member}
     creating = {e.request for e in view.creating}
     for member, count in Counter(a.member for a in view.plan.actions if a.member).items():
@@ -272,7 +276,7 @@ def _subjects(view: View) -> Iterator[str]:
 
 
 def _silence(view: View) -> Iterator[str]:
-    """Unknown is not absent (architecture.md)."""
+    """An unreachable member is never treated as absent, or acted on."""
     if EVERYTHING in view.observed.silent and view.plan.actions:
         yield "the plan has actions although the members could not be listed"
     for action in view.plan.actions:
@@ -286,7 +290,7 @@ def _silence(view: View) -> Iterator[str]:
 
 
 def _drains(view: View) -> Iterator[str]:
-    """N15: of a Swarm one machine that serves is away at a time, whatever group it is of."""
+    """Healthy machines are drained one at a time across all groups of a Swarm (N15)."""
     most = view.desired.drains_max
     drained = [a.member for a in view.removals if a.kind is ActionKind.DRAIN]
     drained = [member for member in drained if member in view.by_id and view.by_id[member].healthy]
@@ -300,7 +304,7 @@ def _drains(view: View) -> Iterator[str]:
 
 
 def _own(view: View) -> Iterator[str]:
-    """Nobody saws off the branch that he sits on, unless the whole tree is to go."""
+    """Never removes the machine that skep runs on, unless its whole group is deleted."""
     own = "" if view.desired.removed else view.desired.own
     for member in view.taken:
         if own and member.slot == own and member.life is Life.RUNNING:
@@ -308,7 +312,7 @@ def _own(view: View) -> Iterator[str]:
 
 
 def _ceiling(view: View) -> Iterator[str]:
-    """W42, N39: never more than the size and the surge by our own hand; those being removed are still there."""
+    """Creations never exceed the size plus the surge. Members being removed still count (W42, N39)."""
     if not view.creates:
         return
     total = len(view.staying) + len(view.promised) + len(view.creates)
@@ -329,7 +333,7 @@ def _ceiling(view: View) -> Iterator[str]:
 
 
 def _floor(view: View) -> Iterator[str]:
-    """W42: never fewer available than the size less what may be unavailable, unless the environment took them."""
+    """Removals never leave fewer available members than the size minus `max_unavailable` (W42)."""
     if view.desired.removed:
         return
     healthy_taken = sum(m.healthy for m in view.taken)
@@ -340,7 +344,7 @@ def _floor(view: View) -> Iterator[str]:
 
 
 def _victims(view: View) -> Iterator[str]:
-    """W18: of cattle, no more are surplus than there are too many, and healthy ones only when no others are left."""
+    """Without named slots, only the excess is removed as surplus, and healthy members last (W18)."""
     if view.desired.slots is not None or view.desired.removed:
         return
     overtaken = {
@@ -357,7 +361,7 @@ def _victims(view: View) -> Iterator[str]:
 
 
 def _reasons(view: View) -> Iterator[str]:
-    """N29, and that what is said of a member is so: sick, outdated, or stopped for good."""
+    """The reason of each removal is true, and unhealthy members are replaced one at a time (N29)."""
     for action in view.removals:
         member = view.by_id.get(action.member)
         if member is not None:
@@ -380,7 +384,7 @@ def _unreasonable(view: View, action: Action, member: Member) -> Iterator[str]:
 
 
 def _gave_up(view: View, member: Member) -> bool:
-    """A stopped member is started before it is replaced, a manager always (architecture.md)."""
+    """Whether restarts of a stopped member have failed often enough. Managers are always restarted."""
     if view.desired.numbered:
         slot = view.failures.get((member.slot or "", ActionKind.START))
         return member.life is Life.STOPPED and slot is not None and slot.counted == member.id
@@ -391,7 +395,7 @@ def _gave_up(view: View, member: Member) -> bool:
 
 
 def _removal_of_the_key(view: View) -> Iterator[str]:
-    """W5: nothing is made for what is being removed; and nothing is removed that is wanted."""
+    """A deleted object gets only removals, only it uses Reason.REMOVED, and holds are obeyed (W5)."""
     if view.desired.removed and any(a.kind not in REMOVALS for a in view.plan.actions):
         yield "the object is being deleted, but the plan has actions other than removals"
     for action in view.plan.actions:
@@ -405,7 +409,7 @@ def _removal_of_the_key(view: View) -> Iterator[str]:
 
 
 def _pauses(view: View) -> Iterator[str]:
-    """W49: nothing is rolled while that is paused. A service is outdated by its count alone then."""
+    """A paused rollout replaces nothing. A paused service may still change its count (W49)."""
     if view.desired.paused and not view.desired.in_place:
         for action in view.plan.actions:
             if action.reason is Reason.OUTDATED:
@@ -413,7 +417,7 @@ def _pauses(view: View) -> Iterator[str]:
 
 
 def _slots(view: View) -> Iterator[str]:
-    """Every creation fills a slot that is wanted and empty, and each slot once."""
+    """Every creation fills a desired, empty slot, and no slot is filled twice."""
     if view.desired.numbered:
         return
     if view.desired.slots is None:
@@ -429,7 +433,7 @@ def _slots(view: View) -> Iterator[str]:
 
 
 def _managers(view: View) -> Iterator[str]:
-    """N2, N3, 4.1: one change to the managers at a time, and never below a majority by our own hand."""
+    """Managers change one at a time, and no change loses the quorum (N2, N3)."""
     desired = view.desired
     if desired.role is not Role.MANAGER or not desired.formed or desired.removed:
         return
@@ -446,7 +450,7 @@ def _managers(view: View) -> Iterator[str]:
 
 
 def _majority(action: Action, members: list[Member]) -> Iterator[str]:
-    """4.1: what the engine itself asks of the managers that stay when a vote goes."""
+    """A majority of the remaining managers must be reachable, as Docker requires (semantics.md 4.1)."""
     if any(m.id == action.member and not m.votes for m in members):
         return
     rest = [m for m in members if m.id != action.member and m.votes]
@@ -456,7 +460,7 @@ def _majority(action: Action, members: list[Member]) -> Iterator[str]:
 
 
 def _spare(desired: Desired, action: Action, members: list[Member]) -> Iterator[str]:
-    """N3, N4: a manager that answers goes only while all do, and one more than a majority stays."""
+    """A reachable manager is removed only if all are reachable and a majority plus one remains (N3, N4)."""
     if not any(m.id == action.member and m.healthy for m in members):
         return
     silent = [m.id for m in members if not m.healthy]

@@ -1,4 +1,4 @@
-"""The only place that words plans and events."""
+"""Texts for plans, notes and events. They are derived from the plan, so they always match the actions."""
 
 import json
 from collections.abc import Iterator
@@ -20,10 +20,8 @@ from skep.planner.service_spec import (
     updating_of,
 )
 
-# --- The only place where plans become English, so that text and deed can't part.
-
 VALUE_MAX = 80
-"""Characters of a value that are told of it in a sentence."""
+"""Longest field value shown in a message, in characters."""
 
 NONE, EMPTY = "none", '""'
 
@@ -45,15 +43,18 @@ _WHY = {
 TRIED_AGAIN = "the spec is unchanged; failed actions are retried"
 
 _ENDED = "exited, no longer needed for its logs"
-"""Of a container (Reason.DEAD): its engine still has it."""
+"""Reason.DEAD for a container, which still exists on its engine."""
 
 AS_BEFORE = "from the previous template: no new replica is available yet"
-"""What is made of the settled template, and why."""
+"""Explains a replica that is created from the settled template."""
+
+UNSEEN = "no service found"
+"""Shown in place of the replica counts, which only the service provides."""
 
 _ADOPTED = "already exists"
 
 _INCOMPLETE = "an image listed in Images is missing or outdated"
-"""Of a machine (Reason.DRIFTED): the spec may have changed, or an image on this host."""
+"""Reason.DRIFTED for a machine. Either the spec or an image on this host has changed."""
 
 _LEFT_SO = "the Swarm does not repair this by itself"
 _RENEWED = "this host's credentials have changed"
@@ -87,7 +88,7 @@ _NOTES = {
 }
 
 _OF_NUMBERS = frozenset({NoteKind.CRASH_LOOPING, NoteKind.RETRIES_EXHAUSTED, NoteKind.JOB_FAILED})
-"""Notes whose subject is the number of a container."""
+"""Notes whose subject is a replica number."""
 
 _PHASES = {
     Phase.BEGUN: "beginning",
@@ -107,13 +108,13 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 def explain(plan: Plan) -> tuple[str, ...]:
-    """One sentence for each action, then one for each thing left undone."""
+    """One sentence for each action, then one for each note."""
     actions = tuple(explain_action(plan.key.kind, action) for action in plan.actions)
     return actions + tuple(explain_note(note, plan.key.name) for note in plan.notes)
 
 
 def explain_action(kind: Kind, action: Action) -> str:
-    """`create machine 10.20.0.10: missing`."""
+    """Describe an action: `create machine 10.20.0.10: missing`."""
     subject = _subject(kind, action)
     what = f" ({', '.join(action.detail)})" if action.detail else ""
     return f"{_ACTION_VERBS[action.kind]} {subject}: {_why(kind, action)}{what}"
@@ -134,7 +135,7 @@ def _why(kind: Kind, action: Action) -> str:
 
 
 def explain_note(note: Note, name: str = "") -> str:
-    """`waiting: cluster managers has no manager yet`. `name`: of the workload whose container it may tell of."""
+    """Describe a note. `name` is the workload's name, which prefixes replica numbers: `web.2`."""
     if note.kind is NoteKind.IMAGE_PULL_FAILED and note.detail.startswith("could not"):
         return of_source(note.subject, note.detail)
     subject = f"{name}.{note.subject}" if name and note.subject and note.kind in _OF_NUMBERS else note.subject
@@ -142,24 +143,24 @@ def explain_note(note: Note, name: str = "") -> str:
 
 
 def of_source(source: str, message: str) -> str:
-    """`edge-1: could not pull image web:9: …`: an error with the engine that it is of, which it may name itself."""
+    """Prefix an error with its engine, naming the engine only once: `edge-1: could not pull image web:9: …`."""
     return f"{source}: {unplaced(source, message)}"
 
 
 def unplaced(source: str, message: str) -> str:
-    """An error without the engine that it is of, for where that is told anyhow."""
+    """Remove the engine's name from an error."""
     return message.replace(f" on {source}:", ":", 1)
 
 
 def explain_retry(note: Note, ahead_s: float, name: str = "") -> str:
-    """The same, with the time of the next try; `ahead_s` is the wall clock's lead over the planner's."""
+    """Describe a note and its retry time. `ahead_s` is wall time minus planner time."""
     told = explain_note(note, name)
     at = _EPOCH + timedelta(seconds=int(note.retry_s + ahead_s))
     return f"{told}; next try at {at:%Y-%m-%dT%H:%M:%SZ}" if note.retry_s else told
 
 
 def explain_field(field: FieldView) -> str:
-    """`Image web:1 -> web:2`; of a secret value only that it is another: `Env.TOKEN changed`."""
+    """Describe a changed field: `Image web:1 -> web:2`. Secret values are hidden: `Env.TOKEN changed`."""
     if field.field == "Env":
         return "Env reordered"
     if field.secret:
@@ -170,7 +171,7 @@ def explain_field(field: FieldView) -> str:
 
 
 def _around_the_difference(old: str, new: str) -> tuple[str, str]:
-    """Both texts in one line each; of long ones what differs, with a little before it."""
+    """Put each text on one line. Long texts are cut to the part around the first difference."""
     old, new = (text if text.isprintable() else json.dumps(text) for text in (old, new))
     if max(len(old), len(new)) <= VALUE_MAX:
         return old or EMPTY, new or EMPTY
@@ -182,14 +183,14 @@ def _around_the_difference(old: str, new: str) -> tuple[str, str]:
 
 
 def _cut(text: str, begin: int) -> str:
-    """At most VALUE_MAX characters from `begin` on, with … for what is left out."""
+    """At most VALUE_MAX characters from `begin`, with … marking each cut."""
     begin = begin if len(text) > VALUE_MAX else 0
     part = text[begin : begin + VALUE_MAX]
     return ("…" if begin else "") + (part or EMPTY) + ("…" if begin + VALUE_MAX < len(text) else "")
 
 
 def explain_entry(kind: Kind, entry: Entry) -> str:
-    """`create machine 10.20.0.10: provisioning`."""
+    """Describe an action in flight: `create machine 10.20.0.10: provisioning`."""
     return f"{_ACTION_VERBS[entry.kind]} {_subject(kind, entry)}: {_PHASES[entry.phase]}"
 
 
@@ -205,7 +206,7 @@ def _container(of: Action | Entry) -> str:
     return f"container {of.slot}{short} on {of.source}"
 
 
-# --- What happened to a key between two of its records, in words: what failed or ended, and what it is now.
+# --- Events
 
 _ACTION_NOUNS = {
     ActionKind.CREATE: "creation",
@@ -220,17 +221,16 @@ _ACTION_NOUNS = {
 
 @dataclass(frozen=True, slots=True)
 class News:
-    """One line of the journal: a word (Failed, Ended, Available, ProgressDeadlineExceeded, …) and a sentence."""
+    """The reason (Failed, Ended, Available, …) and the message of an event."""
 
     reason: str
     message: str
 
 
 def news(before: Record, after: Record, *, numbered: bool, now_s: float) -> tuple[News, ...]:
-    """Told once: each failure as often as it was counted, Available when it flips, that a rollout is late (W46),
-    has failed or is refused.
+    """The events between two records of an object. `now_s` is on the ledger's clock.
 
-    `now_s` is the clock of the ledger.
+    Each of these is reported once: a counted failure, a change of Available, a stalled, failed or refused rollout.
     """
     return (
         *_failures(before, after, numbered, now_s),
@@ -268,7 +268,7 @@ def _failed(kind: Kind, failure: Failure, now_s: float) -> News:
 
 
 def _of(kind: Kind, failure: Failure) -> str:
-    """A container by its short ID; where one was to be made (`ledger.subject`) the engine, by its whole name."""
+    """The failure's subject: a machine, a short container ID, or the engine on which a creation failed."""
     if not failure.subject:
         return ""
     if kind is Kind.WORKLOAD and failure.kind is ActionKind.CREATE:
@@ -295,7 +295,7 @@ def _available(before: Record, after: Record) -> Iterator[News]:
 
 
 def _given_up(before: Record, after: Record) -> Iterator[News]:
-    """A rollout that is late or has failed."""
+    """Report a stalled or failed rollout (W46)."""
     news = {NoteKind.PROGRESS_DEADLINE_EXCEEDED.value, NoteKind.REVISION_FAILED.value} - {
         c.reason for c in before.conditions
     }
@@ -303,17 +303,17 @@ def _given_up(before: Record, after: Record) -> Iterator[News]:
 
 
 def _refused(before: Record, after: Record) -> Iterator[News]:
-    """Of each generation anew."""
+    """Report a refused rollout, once for each generation."""
     is_told = any(c.type is ConditionType.ROLL_REFUSED for c in before.conditions)
     if not is_told or before.observed_generation != after.observed_generation:
         refused = (c for c in after.conditions if c.type is ConditionType.ROLL_REFUSED)
         yield from (News(NoteKind.ROLL_REFUSED.value, c.message) for c in refused)
 
 
-# --- How a Swarm replaces the replicas of a service, in words, for people who plan it (semantics.md W41, W44).
+# --- Rollout pace, for `skep plan`
 
 BLIND = "without a HealthCheck "
-"""Nobody knows then when a replica serves."""
+"""Prefix for the case that Swarm cannot tell when a replica is ready."""
 
 MADE_ANEW = (
     "a Swarm can't change the Mode of a service: the service is removed and created again, and is unavailable until "
@@ -323,7 +323,7 @@ EVERYWHERE = ", one on each eligible node"
 
 
 def pace(spec: WorkloadSpec) -> str:
-    """Empty where nobody is served less than before."""
+    """Describe how Swarm replaces a service's replicas; empty if availability is not affected (W41, W44)."""
     if spec.restart.once or (spec.mode == "replicated" and not spec.count):
         return ""
     return _of_one(spec) if spec.mode == "replicated" and spec.count == 1 else _of_many(spec)
@@ -352,7 +352,3 @@ def _of_many(spec: WorkloadSpec) -> str:
     if clash_of(spec) and update_config(spec)["Order"] == "stop-first":
         later += f"; each is stopped before its successor starts, since both would {clash_of(spec)}"
     return f"{'' if has_health_check(spec) else BLIND}{number} {many} replaced at a time{later}"
-
-
-UNSEEN = "no service found"
-"""How many are wanted of it is told by the service, so that there is nothing to count without one."""

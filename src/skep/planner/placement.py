@@ -1,4 +1,9 @@
-"""On which engine, how many at once."""
+"""Chooses the engine for each new container, and how many containers to create at once.
+
+The engine with the fewest replicas of the workload comes first, and engines with repeated failures come last (W34,
+N36). A failure is an exit, a stop for bad health, or a rejected creation or start. Timeouts do not count, because the
+outcome is unknown (W26). Failed pulls have their own back-off (W32).
+"""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -7,28 +12,23 @@ from skep.model.plan import ActionKind
 from skep.model.state import Desired, Entry, Failure, Ledger, Member, Observed, Phase, Setbacks
 from skep.planner.members import ENDED, Census, is_count, is_current, is_settled
 
-# --- Sources on which members of a key failed again and again: others are asked before them (semantics.md W34).
-#
-# A member failed if it ended by itself, was stopped as unhealthy, or if its creation or start was refused. Silence is
-# not counted, for nothing is known then (W26), nor is an image that can't be had, which has a wait of its own (W32).
-
 TIMES_MAX = 5
-"""W34: so many of them …"""
+"""A source with this many failures within WITHIN_S is chosen last (W34)."""
 
 WITHIN_S = 300.0
-"""… within five minutes put a source behind the others."""
+"""How long a failure counts against its source."""
 
 SOURCES_MAX = 500
-"""Sources of one key that are remembered: 150 bytes each in a record of 512 KiB. Of more, those that failed last."""
+"""Most sources stored for one object, latest failure first. Each takes 150 bytes of a 512 KiB record."""
 
 
 def failing(ledger: Ledger, now_s: float) -> frozenset[str]:
-    """The sources that are asked last for now: until the first of the last five is older than five minutes."""
+    """The sources with TIMES_MAX failures in the last WITHIN_S seconds."""
     return frozenset(s.source for s in ledger.setbacks if len(s.at_s) == TIMES_MAX and now_s < s.at_s[0] + WITHIN_S)
 
 
 def ended_on(before: Iterable[Failure], after: Iterable[Failure], by_id: Mapping[str, Member]) -> list[str]:
-    """The source of each member that was counted as ended between the two."""
+    """The source of each exit that is counted in `after` but not in `before`."""
     known = {f.subject: f.counted for f in before if is_count(f)}
     new = [f.counted for f in after if is_count(f) and f.count and known.get(f.subject) != f.counted]
     return [by_id[member].source for member in new if member in by_id]
@@ -37,7 +37,7 @@ def ended_on(before: Iterable[Failure], after: Iterable[Failure], by_id: Mapping
 def noted(
     known: Iterable[Setbacks], failed: Iterable[str], sources: Iterable[str], now_s: float
 ) -> tuple[Setbacks, ...]:
-    """What is known, with one more now for each that `failed`, of those of `sources` that failed of late."""
+    """Add a failure for each source in `failed`. Keep only the `sources` with recent failures."""
     times = {s.source: s.at_s for s in known}
     for source in failed:
         times[source] = (*times.get(source, ()), now_s)[-TIMES_MAX:]
@@ -46,22 +46,22 @@ def noted(
     return tuple(sorted(kept, key=lambda s: (-s.at_s[-1], s.source))[:SOURCES_MAX])
 
 
-# --- On which source a numbered member is made: the one with the fewest of its key (semantics.md W34, N36).
+# --- Choosing an engine
 
 
 class Places:
-    """The sources of one key while a plan is being written; what is drafted counts like what is under way."""
+    """The load on each source during planning. Drafted actions count like actions in flight."""
 
     def __init__(self, census: Census, now_s: float) -> None:
         self._desired, self._now_s = census.desired, now_s
         self._order = {source: place for place, source in enumerate(census.desired.sources)}
         self._load = Counter([*(m.source for m in census.staying), *(e.source for e in census.creating)])
-        """Members that will be there when all that is under way has ended."""
+        """Members on each source once all actions have finished."""
         self._held = self._load + Counter(m.source for m in census.leaving)
-        """Also those that are on their way out: until they are gone they hold their ports."""
+        """The load plus members being removed, which hold their ports until they are gone."""
         there: tuple[Member | Entry, ...] = (*census.staying, *census.creating)
         self._last = Counter(one.source for one in there if self._lasts(one))
-        """Of those the ones that no roll replaces: it ends as evenly spread as what is made afresh."""
+        """Replicas on the current template, so that the spread is even after the rollout."""
         self._doubted = {s: f for s in self._order if (f := census.failure(s, ActionKind.CREATE)) is not None}
         self._failing = failing(census.ledger, now_s)
         self._alone, self._mute = census.asked_alone, census.mute
@@ -69,33 +69,32 @@ class Places:
         trying = {e.source for e in census.ledger.entries if e.kind is ActionKind.CREATE}
         self.silent = [s for s in self._order if s in census.observed.silent or s in census.mute & trying]
         waiting = {s for s, failure in census.pulls.items() if failure.retry_s > now_s or s in trying}
-        """Where the image could not be had, and is not asked for again yet (W32), or is just now (W33)."""
+        """Sources whose failed pull is in back-off or is being retried now (W32, W33)."""
         answering = [s for s in self._order if s not in census.observed.lost.union(self.silent)]
         self._open = [s for s in answering if s not in waiting]
         self._open_for_settled = [s for s in answering if s not in waiting or not census.pulls[s].settled]
-        """Also where only the new image could not be had."""
+        """Includes sources on which only the new image failed to pull."""
 
     def choose(self, kept: bool = False) -> str | None:
-        """Where to make the next one, `kept`: of the settled template; None where there is no place for it."""
+        """The source for the next replica; None if none has room. `kept` selects the settled template."""
         places = self._open_for_settled if kept else self._open
         return min((s for s in places if self._has_room(self._held[s])), key=self._worth, default=None)
 
     def will_have_room(self) -> bool:
-        """Whether it is only waited for those that are on their way out."""
+        """Whether a source will have room once the pending removals finish."""
         return any(self._has_room(self._load[s]) for s in self._open)
 
     def _has_room(self, there: int) -> bool:
         return not self._desired.per_source_max or there < self._desired.per_source_max
 
     def _worth(self, source: str) -> tuple[bool, bool, int, int, int]:
-        """One on which members fail again and again comes last, and before it one whose last creation failed a moment
-        ago: else they would be tried first for being empty."""
+        """Sort key, best first. Failing sources come last; otherwise they would win for being empty."""
         doubt = self._doubted.get(source)
         is_doubted = doubt is not None and doubt.retry_s > self._now_s
         return (source in self._failing, is_doubted, self._last[source], self._load[source], self._order[source])
 
     def add(self, source: str, kept: bool = False) -> None:
-        """A creation was drafted."""
+        """Account for a drafted creation."""
         self._load[source] += 1
         self._held[source] += 1
         self._last[source] += not kept
@@ -107,7 +106,7 @@ class Places:
             self.silent.append(source)
 
     def leave(self, member: Member) -> None:
-        """A removal was drafted."""
+        """Account for a drafted removal."""
         self._load[member.source] -= 1
         self._last[member.source] -= self._lasts(member)
 
@@ -115,18 +114,17 @@ class Places:
         return bool(self._desired.paused) or is_current(self._desired, one)
 
 
-# --- How many numbered members may be made at once: 1, 2, 4, 8, and then all that are left (semantics.md W9-W12).
+# --- Batch size
 
 STREAK_FULL = 15
-"""After 1 + 2 + 4 + 8 creations that went well (F2), an engine's own limit is the only one."""
+"""Batching ends after 1 + 2 + 4 + 8 successful creations (F2)."""
 
 
 def batch(census: Census) -> int:
-    """How many creations may be begun now. A batch has to be made before the next one begins, and a failure ends the
-    row. What is made may still be starting then: a start is limited like all else, but no batch waits for it.
+    """The number of creations that may start now: 1, 2, 4, 8, then all. A failure resets it to 1 (W9-W12).
 
-    Creations that a source leaves without an answer, or that wait for an image that it could not get before, count only
-    against the limit: others go on.
+    A batch waits until the previous one is created, but not until it has started. Creations on throttled sources count
+    only against the parallel limit, so they do not block the others.
     """
     under_way = [e for e in census.ledger.entries if e.kind is ActionKind.CREATE]
     room = census.desired.limits.parallel - len(under_way)
@@ -146,12 +144,12 @@ def _is_asked_alone(census: Census, entry: Entry) -> bool:
 
 
 def _doubling(streak: int) -> int:
-    """1 after none, 2 after one, 4 after three, …; a row that ended in the middle of a batch repeats that batch."""
+    """The batch size: 1 after no success, 2 after one, 4 after three, … An incomplete batch repeats its size."""
     return 1 << ((streak + 1).bit_length() - 1)
 
 
 def is_at_rest(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> bool:
-    """Whether no creation is under way and none is due, so that the next one begins a new row."""
+    """Whether no creation is in flight or due, so that batches start again at 1."""
     if any(e.kind is ActionKind.CREATE for e in ledger.entries):
         return False
     active = sum(m.life not in ENDED and is_current(desired, m) for m in observed.members)

@@ -1,4 +1,9 @@
-"""`plan(desired, observed, ledger, now)`: the list of steps."""
+"""Decides the next actions for one object: `plan(desired, observed, ledger, now_s)`.
+
+Each step adds actions to a draft, in execution order: clean up, remove surplus, restart, repair in place, remove
+unhealthy and outdated members, then create missing and new ones. Removals come first so that a plan accounts for its
+own removals, and planning again while it runs adds nothing. For managers, `quorum` allows one safe change at a time.
+"""
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
@@ -11,66 +16,18 @@ from skep.planner.draft import Draft
 from skep.planner.members import ENDED, LASTING_MAX_S, Census, first_to_go, health_known, is_current, keep_order, take
 from skep.planner.placement import STREAK_FULL
 
-# --- When to look at a key again by time alone.
-
 CONVERGING_S = 1.0
-"""A key that is not where it should be is looked at every second: Swarm has no task events (architecture.md)."""
+"""Poll interval for an object that has not converged. Swarm has no task events."""
 
 UNLISTED_S = 5.0
-"""What does not show on an engine that answers, or as it was, will show within a minute or so (semantics.md F9)."""
+"""Poll interval while a container list may be stale. It catches up within about a minute (F9)."""
 
 _LASTING = frozenset({NoteKind.PAUSED, NoteKind.ROLL_REFUSED, NoteKind.REVISION_FAILED, NoteKind.BACKING_OFF})
-"""What only people change, by a new spec or by resuming it; or what has a time of its own."""
-
-
-def after_s(draft: Draft) -> float | None:
-    """Seconds; None where only an event can change the answer."""
-    waits = [w for w in (draft.wake_s, _poll_s(draft)) if w is not None]
-    return max(0.01, min(waits)) if waits else None
-
-
-def _poll_s(draft: Draft) -> float | None:
-    if draft.census.desired.numbered:
-        return _poll_numbered_s(draft)
-    return None if _is_at_rest(draft) else CONVERGING_S
-
-
-def _is_at_rest(draft: Draft) -> bool:
-    census = draft.census
-    is_refused = not census.staying and any(note.kind is NoteKind.ROLL_REFUSED for note in draft.notes)
-    size = 0 if census.desired.removed or is_refused else census.desired.size
-    lasting = all(note.kind in _LASTING for note in draft.notes)
-    quiet = not census.ledger.entries and not draft.actions and lasting and census.observed.complete
-    return quiet and census.available == len(census.staying) == size
-
-
-def _poll_numbered_s(draft: Draft) -> float | None:
-    """Engines tell what happens to containers, and the end of an action wakes its key: what is left to be polled for
-    is a source that is silent, and what a listing does not show yet. Acts that failed are done again at their time."""
-    ledger = draft.census.ledger
-    if draft.census.observed.silent or any(e.phase is Phase.AWAITED for e in ledger.entries):
-        return CONVERGING_S
-    if not ledger.entries:
-        return UNLISTED_S if _is_unsure(draft) else None
-    return min((f.retry_s - draft.now_s for f in ledger.failures if f.retry_s > draft.now_s), default=None)
-
-
-def _is_unsure(draft: Draft) -> bool:
-    """Whether some may be there that do not show, or may not be there that showed."""
-    return bool(draft.census.observed.unlisted) or any(m.life is Life.UNKNOWN for m in draft.census.staying)
-
-
-# --- The planner: what to do next about one key. It decides, and does nothing.
-#
-# Each step adds actions to what the steps before it left; the order is the order in which they are carried out: clean
-# up what is gone, remove what is too much, bring back what stopped, mend in place, remove the sick and what the roll
-# replaces, then fill what is missing and what the roll adds. Removals come first, so that a plan counts on what it
-# removes itself and planning again with it under way adds nothing. For managers, `managers` lets at most one change
-# through, and that one only if the majority stays.
+"""Notes that need no polling: they wait for the user or have their own timer."""
 
 
 def plan(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Plan:
-    """The next actions for a key, given what is seen and what is already under way. `now_s` is the ledger's clock."""
+    """The next actions for an object, given its members and the actions in flight. `now_s` is the ledger's clock."""
     if EVERYTHING in observed.silent:
         note = Note(NoteKind.SOURCE_SILENT, detail=observed.why or "the members could not be listed")
         return Plan(desired.key, desired.generation, (), (note,), CONVERGING_S)
@@ -129,8 +86,10 @@ def _mend_in_place(draft: Draft) -> None:
 
 
 def _is_tried_again(census: Census) -> bool:
-    """Whether people asked for it: a new generation forgets what was applied. The first one asked for nothing again,
-    and finds a service there if that was freed, or if skep lost its store."""
+    """Whether the user asked for a retry: a new generation clears `ledger.applied`.
+
+    Generation 1 is never a retry. It finds an existing service if that was freed or skep lost its store.
+    """
     return census.desired.generation > 1 and census.ledger.applied != census.desired.fingerprint
 
 
@@ -145,7 +104,7 @@ def _adopt(draft: Draft, member: Member) -> None:
 
 
 def _refused_by_cluster(census: Census, member: Member) -> bool:
-    """The cluster undid or paused this very revision: applying it again would repeat the failure (architecture.md)."""
+    """Whether the cluster rolled back or paused this revision. Applying it again would repeat the failure."""
     return census.desired.in_place and member.rolled_back and census.ledger.applied == census.desired.fingerprint
 
 
@@ -163,26 +122,20 @@ def _remove_surplus(draft: Draft) -> None:
 
 
 def _may_go(draft: Draft, member: Member) -> bool:
-    """What serves, or may serve for all that is known, goes only if it can be spared."""
+    """A member that is, or may be, healthy is removed only if enough others stay available."""
     if member.life is Life.RUNNING and not health_known(draft.census.observed):
         return False
     return rollout.may_leave(draft, member)
 
 
 def _extra_pets(census: Census) -> list[Member]:
-    """Duplicates, and those in slots that nobody wants; the latter leave as the new slots fill, as in a roll."""
-    free = set(census.desired.slots or ())
-    extra: list[Member] = []
-    for member in sorted(census.staying, key=lambda m: keep_order(census.desired, m)):
-        if member.slot in free:
-            free.discard(member.slot)
-        else:
-            extra.append(member)
+    """Duplicates and members in unwanted slots. The latter are removed as the new slots fill."""
+    _, extra = _pets(census)
     return first_to_go(census, extra)
 
 
 def _extra_cattle(census: Census, awaited: frozenset[str]) -> list[Member]:
-    """The first to go until the size is left, and the surge for those still to be rolled: the roll removes those."""
+    """Members above the size plus the surge of a running rollout, in removal order."""
     desired, outdated, left = census.desired, len(census.outdated), len(census.staying)
     extra: list[Member] = []
     surge = 0 if rollout.is_refused(desired) else desired.max_surge
@@ -201,7 +154,7 @@ def _fill_missing(draft: Draft) -> None:
     room = max(0, desired.size - draft.total)
     empty: Sequence[str | None] = [None] * room
     if desired.slots is not None:
-        taken = _taken(draft.census)
+        taken = taken_slots(draft.census)
         empty = [slot for slot in desired.slots if slot not in taken][:room]
     if empty and desired.hold:
         draft.note_hold()
@@ -210,8 +163,8 @@ def _fill_missing(draft: Draft) -> None:
         draft.create(slot, Reason.MISSING)
 
 
-def _taken(census: Census) -> set[str | None]:
-    """A slot's address is taken until the machine before it is gone altogether, its membership included (N6)."""
+def taken_slots(census: Census) -> set[str | None]:
+    """Slots in use. An address is free only when both its machine and its node are gone (N6)."""
     holders = (*census.staying, *census.leaving, *census.gone)
     return {m.slot for m in holders} | {e.slot for e in census.creating}
 
@@ -232,7 +185,7 @@ _NAMED_OR_ALIKE: Sequence[Step] = (
     rollout.tell_late,
     rollout.tell_paused,
 )
-"""Of pets, cattle and services."""
+"""Steps for machines and services."""
 
 _NUMBERED: Sequence[Step] = (
     replicas.tell,
@@ -250,19 +203,58 @@ _NUMBERED: Sequence[Step] = (
     replicas.bury,
     rollout.tell_paused,
 )
-"""Of numbered members. The dead come late, for until then nobody knows which slots are to be filled."""
+"""Steps for containers on plain Engines. Exited ones are removed late, once the slots to fill are known."""
 
 _REMOVED_NUMBERED: Sequence[Step] = (replicas.tell_of_left, _remove_all)
 
 
-# --- The whole of what a change does to members, where a plan has only the next steps: how many go, come and stay.
+# --- When to reconcile again
+
+
+def after_s(draft: Draft) -> float | None:
+    """Seconds until the next reconcile; None if only an event can change the plan."""
+    waits = [w for w in (draft.wake_s, _poll_s(draft)) if w is not None]
+    return max(0.01, min(waits)) if waits else None
+
+
+def _poll_s(draft: Draft) -> float | None:
+    if draft.census.desired.numbered:
+        return _poll_numbered_s(draft)
+    return None if _is_at_rest(draft) else CONVERGING_S
+
+
+def _is_at_rest(draft: Draft) -> bool:
+    census = draft.census
+    is_refused = not census.staying and any(note.kind is NoteKind.ROLL_REFUSED for note in draft.notes)
+    size = 0 if census.desired.removed or is_refused else census.desired.size
+    lasting = all(note.kind in _LASTING for note in draft.notes)
+    quiet = not census.ledger.entries and not draft.actions and lasting and census.observed.complete
+    return quiet and census.available == len(census.staying) == size
+
+
+def _poll_numbered_s(draft: Draft) -> float | None:
+    """Poll only for unreachable sources, stale lists and retries. Events and finished actions cover the rest."""
+    ledger = draft.census.ledger
+    if draft.census.observed.silent or any(e.phase is Phase.AWAITED for e in ledger.entries):
+        return CONVERGING_S
+    if not ledger.entries:
+        return UNLISTED_S if _is_unsure(draft) else None
+    return min((f.retry_s - draft.now_s for f in ledger.failures if f.retry_s > draft.now_s), default=None)
+
+
+def _is_unsure(draft: Draft) -> bool:
+    """Whether the member list may be incomplete or stale."""
+    return bool(draft.census.observed.unlisted) or any(m.life is Life.UNKNOWN for m in draft.census.staying)
+
+
+# --- Total effect of a change
 
 MACHINE = "machine"
 CONTAINER = "container"
 
 
 def of_members(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[EffectView, ...]:
-    """Of machines, and of containers on plain Engines, when all that the planner will do is done."""
+    """The total effect on machines, or on containers of plain Engines. A plan has only the next steps."""
     census = take(desired, observed, ledger)
     what = CONTAINER if desired.numbered else MACHINE
     coming = len(census.creating)
@@ -285,7 +277,7 @@ def of_members(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[Ef
 
 
 def _cattle(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
-    """Those that are kept or replaced, and those that are too many."""
+    """Split members without slots into those that are kept or replaced, and the surplus."""
     extra = max(0, len(census.staying) + len(census.creating) - census.desired.size)
     order = first_to_go(census, census.staying)
     return order[extra:], order[:extra]
@@ -315,7 +307,7 @@ def of_replicas(there: int, wanted: int, *, current: int) -> tuple[EffectView, .
 
 
 def _effect(effect: str, what: str, count: int, members: Iterable[Member] = ()) -> EffectView:
-    """Containers have no disk of their own: what they keep is in volumes, which stay."""
+    """Only machines lose disks. Containers keep their data in volumes, which stay."""
     if what == CONTAINER:
         return EffectView(effect, what, count)
     names = tuple(sorted(member.slot or member.id for member in members))
@@ -326,13 +318,13 @@ def _told(effects: Iterable[EffectView]) -> tuple[EffectView, ...]:
     return tuple(effect for effect in effects if effect.count)
 
 
-# --- How many numbered members come and go with a plan, for those who follow the log.
+# --- Counts for the log
 
 
 def coming(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> int:
-    """How many will be made in the row of creations that this plan begins; 0 where it begins none.
+    """The size of the series of creations that this plan starts; 0 if it starts none.
 
-    A row is made in batches (planning.pace), and is told once. `ledger` is the one before the plan.
+    A series runs in batches (`placement.batch`) and is logged once. `ledger` is the state before the plan.
     """
     begun = sum(action.kind is ActionKind.CREATE for action in plan.actions)
     if not desired.numbered or not begun or ledger.streak or any(e.kind is ActionKind.CREATE for e in ledger.entries):
@@ -341,18 +333,17 @@ def coming(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> 
 
 
 def going(desired: Desired, plan: Plan) -> int:
-    """How many are removed by this plan. What has ended by itself is only cleaned up, and not counted."""
+    """The number of containers that this plan removes, not counting exited ones."""
     if not desired.numbered:
         return 0
     return sum(action.kind in REMOVALS and action.reason is not Reason.DEAD for action in plan.actions)
 
 
-# --- What a plan is asked about when it is only to be shown.
+# --- Dry runs
 
 
 def unhurried(desired: Desired, ledger: Ledger) -> tuple[Desired, Ledger]:
-    """The same without a pace for numbered members: all that are missing are made in one plan, and no creation waits
-    because the last one failed. Beginning slowly is how it is done, not what (semantics.md W9)."""
+    """Turn off batches and creation back-off, so that a dry run shows all missing containers in one plan (W9)."""
     if not desired.numbered:
         return desired, ledger
     limits = replace(desired.limits, parallel=max(desired.limits.parallel, desired.size + desired.max_surge))

@@ -1,4 +1,4 @@
-"""Which manager changes are safe."""
+"""Allows one change to a Swarm's managers at a time, and only if the quorum survives (semantics.md 4.1, 4.2)."""
 
 from collections.abc import Sequence
 
@@ -6,23 +6,29 @@ from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Reason
 from skep.model.state import Member, Role
 from skep.planner.members import Census
 
-# --- What may be done to the managers of a Swarm without risking its majority (semantics.md 4.1, 4.2).
+CHANGES = REMOVALS | {ActionKind.CREATE}
+
+_NO_SPARE = "would leave no spare for the quorum; set Updating.MaxUnavailable to 1 to accept that risk"
+"""This refusal lasts until the spec changes (N4)."""
+
+_ONLY_ONE = "removing the only manager would destroy the Swarm"
+"""The only manager is never removed, even if it is unhealthy (N30)."""
 
 
 def majority(members: int) -> int:
-    """Managers that must be reachable for `members` to decide anything: 1 of 1, 2 of 3, 3 of 4."""
+    """The quorum for this many managers: 1 of 1, 2 of 3, 3 of 4."""
     return members // 2 + 1
 
 
 def may_remove_unreachable(reachable_others: int, members: int) -> bool:
-    """The engine's own rule (4.1, CanRemoveMember): of those that remain, a majority answers."""
+    """Whether a majority of the remaining managers is reachable (SwarmKit's CanRemoveMember)."""
     return reachable_others >= majority(members - 1)
 
 
 def may_remove_reachable(reachable: int, members: int, target: int, *, overridden: bool) -> bool:
-    """N4: a voluntary removal leaves one manager more than a majority, unless the target is a single manager.
+    """Whether a voluntary removal leaves a majority plus one spare manager (N4).
 
-    `overridden` is the user's explicit word; even then the rest must be a majority.
+    A bare majority is enough if the target is a single manager, or if the user has `overridden` the rule.
     """
     rest = members - 1
     if rest < 1 or reachable < members:  # N3: all must be reachable before any voluntary change
@@ -31,19 +37,8 @@ def may_remove_reachable(reachable: int, members: int, target: int, *, overridde
     return reachable - 1 >= majority(rest) + spare
 
 
-# --- One change at a time, and never the majority: what of a plan may be done to managers (semantics.md 4.2).
-
-CHANGES = REMOVALS | {ActionKind.CREATE}
-
-_NO_SPARE = "would leave no spare for the quorum; set Updating.MaxUnavailable to 1 to accept that risk"
-"""All managers answer and nothing is under way: this is so until people change the spec (N4)."""
-
-_ONLY_ONE = "removing the only manager would destroy the Swarm"
-"""N30."""
-
-
 def refusal(census: Census, drafted: Sequence[Action], action: Action) -> Note | None:
-    """Why this action may not be drafted beside those that are; None when it may, and for all but managers."""
+    """The reason why this action may not join the `drafted` ones; None if it may. Only managers are restricted."""
     why = _why_not(census, drafted, action)
     kind = NoteKind.ROLL_REFUSED if why.endswith(_NO_SPARE) else NoteKind.WAITING_FOR_QUORUM
     return Note(kind, action.member or action.slot or "", why) if why else None
@@ -61,7 +56,7 @@ def _why_not(census: Census, drafted: Sequence[Action], action: Action) -> str:
 
 
 def _creation_refusal(census: Census) -> str:
-    """N2, N3, N6: a manager is added only to managers that all answer, and to none at all."""
+    """A manager is added only if all existing managers are reachable (N2, N3, N6)."""
     if census.gone:
         return "a manager whose machine is gone must be removed from the Swarm first"
     missing = [m.id for m in (*census.staying, *census.leaving) if not m.healthy]

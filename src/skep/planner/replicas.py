@@ -1,21 +1,19 @@
-"""Numbered replicas: which are missing, jobs."""
+"""Plans numbered replicas: fills slots, removes exited containers and tracks job completions."""
 
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count, islice
 
 from skep.model.plan import REMOVALS, ActionKind, NoteKind, Reason
-from skep.model.state import Desired, Ledger, Member, Observed
+from skep.model.state import Desired, Ledger, Observed
 from skep.planner import members
 from skep.planner.draft import Draft
-from skep.planner.members import ENDED, Census, is_count, is_current, is_evidence, is_newer, number_of
+from skep.planner.members import ENDED, Census, is_count, is_current, is_evidence, last_exited, number_of
 from skep.planner.restarts import CRASH_LOOP_ENDS, is_exhausted
-
-# --- Which numbered slots are to be filled, which dead are kept for their logs, and what is said of those that wait.
 
 
 def fill(draft: Draft, room: int, reason: Reason) -> None:
-    """Fill so many slots. One that has to wait keeps its place, so that no other number is made in its stead."""
+    """Fill `room` slots. A slot that must wait stays reserved, so that no other number takes its place."""
     held, vacated = _taken(draft)
     slots = list(islice(candidates(draft.census, held, vacated), room)) if room > 0 else []
     draft.openings.update(slots)
@@ -27,7 +25,7 @@ def fill(draft: Draft, room: int, reason: Reason) -> None:
 
 
 def fill_as_before(draft: Draft) -> None:
-    """W42, W45: while a roll has proven nothing, what must serve and doesn't is made of the settled template first."""
+    """Until a new member is proven, restore the required minimum from the settled template (W42, W45)."""
     census, desired = draft.census, draft.census.desired
     room = min(members.short(census, draft.available, draft.now_s), desired.size + desired.max_surge - draft.total)
     if room <= 0 or _is_hindered(draft):
@@ -41,9 +39,11 @@ def fill_as_before(draft: Draft) -> None:
 
 
 def candidates_as_before(census: Census, held: set[str | None], vacated: set[str | None]) -> Iterator[str]:
-    """Slots whose last member was of the settled template and ended, lowest first, then free numbers: none in which
-    something new has ended, which waits for its own time (W30)."""
-    last = last_dead(census)
+    """Slots for the settled template: those where it exited, lowest first, then free numbers.
+
+    Slots where the new template exited are skipped. They have their own back-off (W30).
+    """
+    last = last_exited(census.dead)
     counts = {f.subject: f for f in census.ledger.failures if is_count(f) and f.count}
     ended = {s for s, m in last.items() if members.is_settled(census.desired, m)}
     ended |= {s for s, f in counts.items() if f.settled}
@@ -56,7 +56,7 @@ def candidates_as_before(census: Census, held: set[str | None], vacated: set[str
 
 
 def _taken(draft: Draft) -> tuple[set[str | None], set[str | None]]:
-    """Slots that somebody bears or is about to, or that are done; and those that are just being vacated."""
+    """Two sets of slots: those in use, reserved or completed, and those being vacated."""
     going = {a.member for a in draft.actions if a.kind in REMOVALS}
     held = {m.slot for m in draft.census.staying if m.id not in going}
     held |= {e.slot for e in draft.census.ledger.entries if e.kind is ActionKind.CREATE}
@@ -67,7 +67,7 @@ def _taken(draft: Draft) -> tuple[set[str | None], set[str | None]]:
 
 
 def candidates(census: Census, held: set[str | None], vacated: set[str | None]) -> Iterator[str]:
-    """Slots whose member ended, lowest first, then the lowest numbers that are free and not just being vacated."""
+    """Slots to fill: those whose member exited, lowest first, then the lowest free numbers."""
     ended = {m.slot for m in census.dead if m.slot not in vacated and not is_evidence(census.desired, m)}
     ended |= {f.subject for f in census.ledger.failures if is_count(f) and f.count}
     numbers = {n: slot for slot in ended if slot not in held and (n := number_of(slot)) is not None}
@@ -77,7 +77,7 @@ def candidates(census: Census, held: set[str | None], vacated: set[str | None]) 
 
 
 def _is_hindered(draft: Draft) -> bool:
-    """What forbids every creation: a hold, or a source of which nobody knows what lives there, as `tell` has said."""
+    """Whether a hold or an unlisted source blocks all creations."""
     hold = draft.census.desired.hold
     if hold:
         draft.note_hold()
@@ -89,7 +89,7 @@ def _is_hindered(draft: Draft) -> bool:
 
 
 def _waits(draft: Draft, slot: str, *, kept: bool = False) -> bool:
-    """W30, W38: its last member ended a moment ago, or too often. A new one does not wait for those before the roll."""
+    """Whether a slot is in back-off or out of attempts. Settled exits do not delay the new template (W30, W38)."""
     failure = draft.census.failure(slot, ActionKind.START)
     if failure is None or (failure.settled and not kept):
         return False
@@ -102,8 +102,11 @@ def _waits(draft: Draft, slot: str, *, kept: bool = False) -> bool:
 
 
 def is_untried(draft: Draft) -> bool:
-    """F6: where the surge has room for a first new one, it is made before anything that serves goes, so that an image
-    that can't be had takes nothing from anybody. Where a port is fixed, that room may be on an engine that fails."""
+    """Whether the first new replica must be created before a healthy one is removed (F6).
+
+    A failed pull then costs no capacity. The rule needs room in the surge. It does not apply to fixed ports, where the
+    only room may be on a failing engine.
+    """
     census, desired = draft.census, draft.census.desired
     if not desired.numbered or desired.per_source_max or any(is_current(desired, m) for m in census.observed.members):
         return False
@@ -112,7 +115,7 @@ def is_untried(draft: Draft) -> bool:
 
 
 def tell(draft: Draft) -> None:
-    """What has to be known of the whole key: slots that end again and again (W30, W38), and who is silent."""
+    """Note crash loops, failed pulls and unreachable sources (W30, W38)."""
     census = draft.census
     counts = [f for f in census.ledger.failures if is_count(f) and f.count]
     for failure in sorted(counts, key=lambda f: (number_of(f.subject) or 0, f.subject)):
@@ -131,7 +134,7 @@ def tell(draft: Draft) -> None:
 
 
 def _tell_of_pulls(draft: Draft) -> None:
-    """W32: what each registry said and when it is asked again, the next one first, as long as anything is missing."""
+    """While replicas are missing, note each failed pull, earliest retry first (W32)."""
     census = draft.census
     if len(census.current) >= census.desired.size:
         return
@@ -142,7 +145,7 @@ def _tell_of_pulls(draft: Draft) -> None:
 
 
 def tell_of_left(draft: Draft) -> None:
-    """Why a removed key stays: what lives on a source that is lost or silent comes back with it (W35)."""
+    """Note that a deletion waits for unreachable or lost sources, whose containers may return (W35)."""
     away = draft.census.observed.silent | draft.census.observed.lost
     if away:
         until = "the engine responds or is" if len(away) == 1 else "the engines respond or are"
@@ -150,20 +153,19 @@ def tell_of_left(draft: Draft) -> None:
 
 
 def _unheard(census: Census) -> str:
-    """Where nobody knows what lives on a source, anything that is missed may be there."""
+    """Name the unlisted sources, which may hold the missing containers."""
     unlisted = ", ".join(sorted(census.observed.unlisted))
     return f"missing containers may still exist on {unlisted} (no response since skep started)" if unlisted else ""
 
 
 def bury(draft: Draft) -> None:
-    """Remove the dead, but for the last one of each slot that is in use or is to be filled: it is kept for its logs.
+    """Remove exited containers, except those kept for their logs.
 
-    So is the last one of any slot while a roll has proven nothing, for it tells why; and after a roll that failed that
-    of each slot that the roll used, until the next spec.
-
-    While a slot is being filled its dead lie where they are: the engine has better to do.
+    A slot keeps its last exited container while it is in use or will be filled, and while no new member is proven. The
+    slots of a failed rollout keep theirs until the next spec. Removal waits while a slot is being filled, so that the
+    engine creates the replacement first.
     """
-    census, last = draft.census, last_dead(draft.census)
+    census, last = draft.census, last_exited(draft.census.dead)
     borne = {m.slot for m in (*census.staying, *census.leaving) if m.life not in ENDED}
     coming = {e.slot for e in census.creating} | {a.slot for a in draft.actions if a.kind is ActionKind.CREATE}
     used = borne | coming | draft.openings | census.desired.done
@@ -177,26 +179,14 @@ def bury(draft: Draft) -> None:
             draft.remove(member, Reason.DEAD, limit=census.desired.limits.parallel)
 
 
-def last_dead(census: Census) -> dict[str | None, Member]:
-    """The one that ended last of each slot."""
-    last: dict[str | None, Member] = {}
-    for member in census.dead:
-        if member.slot not in last or is_newer(member, last[member.slot]):
-            last[member.slot] = member
-    return last
-
-
-# --- Jobs: members that are to end by themselves, and are not made again once they did as they should (semantics.md
-# W54).
-#
-# What completed is counted for one template. It is remembered in the ledger, for its container may be removed or its
-# engine be lost.
+# --- Jobs
 
 
 def recorded(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
-    """The ledger with every new completion. What we stopped ourselves has not completed.
+    """Add a job's new completions to the ledger. Containers stopped by skep do not count (W54).
 
-    Nothing is forgotten while nothing may be made: a refusal that comes and goes with an engine is in the fingerprint.
+    Completions belong to one template. They are stored because the container may be removed or its engine lost. A hold
+    keeps them: a temporary refusal changes the fingerprint, though not the template.
     """
     if not desired.once:
         return replace(ledger, completed=(), completed_of="")
@@ -214,10 +204,9 @@ def recorded(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
 
 
 def remaining(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
-    """What is left to be done: as many fewer as have completed, and none in their slots.
+    """Subtract a job's completed slots from the desired state.
 
-    A slot that somebody still bears is not done: a list may be older than what is remembered, and whoever runs a second
-    time after an engine was lost is let end too.
+    A slot with a live container is not done: the list may be stale, and a second run after a lost engine may finish.
     """
     if not desired.once or desired.removed or ledger.completed_of != desired.fingerprint:
         return desired

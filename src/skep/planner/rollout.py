@@ -1,4 +1,4 @@
-"""Rolling update, and when it has failed."""
+"""Replaces outdated members within the surge and availability limits, and detects failed rollouts (W41-W47, N35)."""
 
 import math
 
@@ -8,18 +8,16 @@ from skep.planner import replicas
 from skep.planner.draft import Draft
 from skep.planner.members import Census, first_to_go, health_known, is_count, is_current, is_unheard, proven_s, take
 
-# --- Moving a group to a new spec without ever having too many or too few (semantics.md W41-W45, N35).
-
 
 def drains(desired: Desired) -> int:
-    """N15: one drain at a time in a group, unless more may be unavailable; numbered members all at once (W12)."""
+    """Most removals at once: `max_unavailable` machines but at least one, or containers in parallel (N15, W12)."""
     return desired.limits.parallel if desired.numbered else max(1, desired.max_unavailable)
 
 
 def remove_old(draft: Draft) -> None:
-    """W43: those that do not serve go first and cost nothing; of those that serve, as many as can be spared.
+    """Remove outdated members: unavailable ones first, then as many healthy ones as can be spared (W43).
 
-    Nothing goes while something is missing anyway: its place counts against what may be unavailable.
+    Missing members count against `max_unavailable`.
     """
     desired = draft.census.desired
     if not _may_roll(draft):
@@ -31,8 +29,11 @@ def remove_old(draft: Draft) -> None:
 
 
 def may_leave(draft: Draft, member: Member) -> bool:
-    """Whether what serves can be spared. For an old numbered one those don't make up that have not proven themselves
-    (W44), whether new or overtaken by a newer spec; after a restart of skep all are young, and the old ones stay."""
+    """Whether enough members stay available without this one.
+
+    Unproven containers, new or superseded, cannot take the place of an outdated one. Just after a restart of skep all
+    are unproven, so the outdated ones stay (W44).
+    """
     if not member.healthy:
         return True
     young, least_s = draft.young, proven_s(draft.census.desired)
@@ -46,7 +47,7 @@ def may_leave(draft: Draft, member: Member) -> bool:
 
 
 def await_ready(draft: Draft) -> None:
-    """W44: there is a turn at the moment when the next one counts as available."""
+    """Schedule a reconcile for the moment when the next member becomes available (W44)."""
     least_s, staying = draft.census.desired.limits.min_ready_s or 0.0, draft.census.staying
     waits = [least_s - m.well_s for m in staying if m.healthy and m.well_s < least_s]
     if waits:
@@ -54,7 +55,7 @@ def await_ready(draft: Draft) -> None:
 
 
 def tell_late(draft: Draft) -> None:
-    """W46: a report, and a turn at the moment when it is due. It ends as soon as something comes closer."""
+    """Note an exceeded progress deadline, or schedule a reconcile for it. Any progress clears the note (W46)."""
     census, progress = draft.census, draft.census.ledger.progress
     if progress is None or census.late_at_s == math.inf:
         return
@@ -66,7 +67,7 @@ def tell_late(draft: Draft) -> None:
 
 
 def standstill(census: Census, progress: Progress) -> str:
-    """How far it has come, since when it comes no further, and what is in the way."""
+    """Describe a stalled rollout: the deadline, the counts and the likely cause."""
     limit_s = census.desired.limits.progress_s
     counts = f"{progress.updated} updated, {progress.outdated} outdated, {progress.available} available"
     failed = sorted((f for f in census.ledger.failures if f.count and f.message), key=lambda f: (-f.count, f.subject))
@@ -75,7 +76,7 @@ def standstill(census: Census, progress: Progress) -> str:
 
 
 def create_new(draft: Draft) -> None:
-    """As many of the new spec as the surge allows; pets have no surge, their slots are filled as they empty."""
+    """Create as many new members as the surge allows. Pets have no surge: their slots are filled as they empty."""
     census, desired = draft.census, draft.census.desired
     if desired.slots is not None or not _may_roll(draft):
         return
@@ -93,7 +94,7 @@ def create_new(draft: Draft) -> None:
 
 
 def _may_roll(draft: Draft) -> bool:
-    """Whether there is anything to roll, and nothing that forbids it; what forbids it is noted."""
+    """Whether a rollout is needed and allowed. If it is blocked, note the reason."""
     census, desired = draft.census, draft.census.desired
     if not census.outdated or desired.in_place or desired.paused:
         return False
@@ -109,9 +110,9 @@ def _may_roll(draft: Draft) -> bool:
 
 
 def tell_paused(draft: Draft) -> None:
-    """W49: that something waits for the end of a pause. What is changed in place is outdated by its count alone.
+    """Note a pause that delays a rollout. A paused service can be outdated only in its count (W49).
 
-    One that skep made is told as long as it lasts: the roll that failed is not over (W47).
+    An automatic pause is always noted, because the failed rollout is not over (W47).
     """
     census, desired = draft.census, draft.census.desired
     waits = desired.withheld or (census.outdated and not desired.in_place)
@@ -120,36 +121,36 @@ def tell_paused(draft: Draft) -> None:
 
 
 def _is_known(draft: Draft) -> bool:
-    """Numbered members of a source that is silent count as not serving, so that the others may be rolled."""
+    """Containers on an unreachable source count as unavailable, so the rollout can continue elsewhere."""
     observed = draft.census.observed
     return health_known(observed) if draft.census.desired.numbered else observed.complete
 
 
 def is_refused(desired: Desired) -> bool:
-    """The only manager is not rolled, so that nothing above its size is a roll's surge either."""
+    """Whether the group has a single manager. It is never replaced, so the group has no surge either."""
     return desired.role is Role.MANAGER and desired.formed and desired.size == 1
 
 
 def spare(draft: Draft) -> int:
-    """How many that serve may still be taken."""
+    """The number of healthy members that may still be removed."""
     desired = draft.census.desired
     return draft.available - (desired.size - allowed_unavailable(desired))
 
 
 def allowed_unavailable(desired: Desired) -> int:
-    """Managers that have no surge go one at a time, whatever the setting says; `managers` decides whether at all."""
+    """Managers without a surge are replaced one at a time, whatever the setting, and only if `quorum` agrees."""
     if desired.role is Role.MANAGER:
         return 1 if desired.max_surge == 0 else 0
     return desired.max_unavailable
 
 
-# --- Rolls that have failed, by what their spec says of that: too many new ones, or no progress (semantics.md W47).
+# --- Failed rollouts
 
 
 def why_failed(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> str:
-    """Why the roll of this generation has failed, in words; empty while it may go on, or where nobody asks for an end.
+    """The reason why this generation's rollout failed; empty if it has not, or has no failure action (W47).
 
-    A roll that was complete once can't fail any more, and nothing is said of what nobody can see now.
+    A rollout cannot fail after it has completed, or while all its sources are unreachable.
     """
     progress = ledger.progress
     if not desired.limits.failure_action or desired.paused or desired.removed or desired.hold:
@@ -163,7 +164,7 @@ def why_failed(desired: Desired, observed: Observed, ledger: Ledger, now_s: floa
 
 
 def _refused(census: Census) -> str:
-    """A Swarm counts for itself, and has paused or undone what it was given last."""
+    """Swarm counts failures itself. Report if it paused or rolled back the last update."""
     if not census.desired.in_place or census.ledger.applied != census.desired.fingerprint:
         return ""
     undone = [m for m in census.staying if m.rolled_back]
@@ -171,8 +172,7 @@ def _refused(census: Census) -> str:
 
 
 def _too_many(census: Census, progress: Progress) -> str:
-    """Slots whose members ended, or were stopped as unhealthy, since this generation began: what was made for an older
-    one is not counted, and an image that can't be had is no member that failed."""
+    """Report if too many slots had an exit or an unhealthy container. Old templates and failed pulls do not count."""
     failed = [f for f in census.ledger.failures if is_count(f) and f.count and not f.settled]
     if not failed or not progress.to_replace:
         return ""
@@ -184,7 +184,7 @@ def _too_many(census: Census, progress: Progress) -> str:
 
 
 def _late(census: Census, progress: Progress, now_s: float) -> str:
-    """W46. Where nothing was to be replaced there is no roll, and nothing to go back to."""
+    """Report an exceeded deadline. With nothing to replace, there is no rollout that could fail (W46)."""
     if not progress.to_replace or census.late_in_s(now_s):
         return ""
     return standstill(census, progress)
