@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.state import Ended
-from skep.planner.restarts import UNSEEN, is_news, noted
+from skep.planner.restarts import UNSEEN, is_new_exit, noted
 from tests.planner.notation import observed
 
 TOLD = (Ended("a", ("m1",)),)
@@ -24,7 +24,7 @@ AWAY = (Ended("a", ("m1",), heard=False),)
 def test_an_end_is_news_once_and_in_the_generation_that_it_befell(
     why: str, known: tuple[Ended, ...], member: str, news: bool
 ) -> None:
-    assert is_news(known, observed(member).members[0]) is news, why
+    assert is_new_exit(known, observed(member).members[0]) is news, why
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import pytest
 from skep.model.plan import ActionKind
 from skep.model.state import Desired, Member
 from skep.planner.forecast import LEFT_ALONE, Next, Outlook
-from skep.planner.messages import AS_BEFORE
+from skep.planner.messages import FROM_PREVIOUS
 from skep.planner.planner import plan
 from tests.planner.notation import OLD, cattle, ledger, numbered, observed, pets
 from tests.planner.row import NOW_S, Row
@@ -59,7 +59,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         {
             "m1": ("removed when a new replica is available", 0, ""),
             "m3": ("counts as available when its health check passes", 0, ""),
-            "2": (f"created next ({AS_BEFORE})", 0, ""),
+            "2": (f"created next ({FROM_PREVIOUS})", 0, ""),
         },
     ),
     (
@@ -70,7 +70,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "",
         {
             "m1": ("removed when a new replica is available", 0, ""),
-            "m2": (f"replaced ({AS_BEFORE})", 40, "refused"),
+            "m2": (f"replaced ({FROM_PREVIOUS})", 40, "refused"),
             "m3": ("counts as available when its health check passes", 0, ""),
         },
     ),
@@ -82,7 +82,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "",
         {
             "m1": ("removed when a new replica is available", 0, ""),
-            "m2": (f"kept while it starts ({AS_BEFORE})", 0, ""),
+            "m2": (f"kept while it starts ({FROM_PREVIOUS})", 0, ""),
             "m3": ("counts as available when its health check passes", 0, ""),
         },
     ),

@@ -1,6 +1,6 @@
-"""The planner, broken on purpose: each mutant replaces one snippet of its source. A survivor names a missing promise.
+"""Mutation tests for the planner. Each mutant replaces one source snippet; a survivor reveals a missing test.
 
-A mutant is a whole second copy of skep.planner under a name of its own, so that nothing is patched in the real one.
+A mutant is a separate copy of skep.planner under its own name, so the real planner is never patched.
 """
 
 import importlib.util
@@ -14,16 +14,16 @@ import skep.planner
 from tests.sim.planner_world import Planner
 
 ORDER = ("members", "quorum", "placement", "restarts", "draft", "replicas", "rollout", "health", "planner")
-"""Each imports only what stands before it."""
+"""Load order: each module imports only earlier ones."""
 
 _numbers = itertools.count()
 
 
 @dataclass(frozen=True)
 class Mutant:
-    """`old` must occur exactly once in `module`; `breaks` is the promise in words.
+    """`old` must occur exactly once in `module`. `breaks` describes the broken promise.
 
-    `numbered`: it is a promise about containers, and the simulation of engines is asked.
+    `numbered` mutants concern containers, and run in the simulation of engines.
     """
 
     breaks: str
@@ -37,7 +37,7 @@ class Mutant:
 
 
 class LostSnippetError(AssertionError):
-    """The source has moved on: the mutant has to be written again, or is not needed any more."""
+    """The snippet no longer matches the source. Update the mutant."""
 
 
 def planner_of(mutant: Mutant) -> Planner:
@@ -95,8 +95,8 @@ OF_GROUPS = (
     Mutant(
         "what is gone is never cleaned up",
         "planner",
-        "_NAMED_OR_ALIKE: Sequence[Step] = (\n    _clean_up,\n",
-        "_NAMED_OR_ALIKE: Sequence[Step] = (\n",
+        "_MACHINES_AND_SERVICES: Sequence[Step] = (\n    _clean_up,\n",
+        "_MACHINES_AND_SERVICES: Sequence[Step] = (\n",
     ),
     Mutant("nothing is ever filled", "planner", "    _fill_missing,\n", ""),
     Mutant(
@@ -130,8 +130,8 @@ OF_GROUPS = (
     Mutant(
         "outdated ones go first whatever their health",
         "members",
-        "    return (\n        LIVES_BY_WORTH[member.life],\n",
-        "    return (\n        is_current(desired, member),\n        LIVES_BY_WORTH[member.life],\n",
+        "    return (\n        REMOVAL_RANK[member.life],\n",
+        "    return (\n        is_current(desired, member),\n        REMOVAL_RANK[member.life],\n",
     ),
     Mutant("the oldest of equals go first", "members", "        -member.created_s,\n", "        member.created_s,\n"),
     Mutant("the leader goes first", "members", "        member.leader,\n", "        not member.leader,\n"),
@@ -201,8 +201,8 @@ OF_GROUPS = (
         "return failure",
     ),
     Mutant("surplus is started first", "health", "return member.id in draft.unwanted and", "return False and"),
-    Mutant("the sick are never replaced", "planner", "    health.replace_sick,\n", ""),
-    Mutant("the sick are replaced at once", "health", "member.sick_s >= _patience_s(desired, member)", "True"),
+    Mutant("the sick are never replaced", "planner", "    health.replace_unhealthy,\n", ""),
+    Mutant("the sick are replaced at once", "health", "member.sick_s >= _health_timeout_s(desired, member)", "True"),
     Mutant(
         "all sick are replaced together",
         "health",
@@ -275,7 +275,7 @@ OF_GROUPS = (
         "return reachable_others >= majority(members - 1)",
         "return True",
     ),
-    Mutant("the own machine goes", "draft", "if is_kept(self.census.desired, member) and", "if False and"),
+    Mutant("the own machine goes", "draft", "if is_own_machine(self.census.desired, member) and", "if False and"),
     Mutant("half is a majority", "quorum", "return members // 2 + 1", "return members // 2"),
     Mutant("managers are treated as workers", "quorum", "desired.role is not Role.MANAGER or", "True or"),
 )

@@ -1,4 +1,4 @@
-"""The planner of numbered members, broken on purpose."""
+"""Planner mutants for containers on plain Engines."""
 
 from tests.sim.mutants import Mutant
 
@@ -29,7 +29,7 @@ OF_CONTAINERS = (
     _numbered(
         "a silent source holds up all others",
         "placement",
-        "[e for e in under_way if not _is_asked_alone(census, e)]",
+        "[e for e in under_way if not _is_throttled(census, e)]",
         "under_way",
     ),
     _numbered("back-off of the key is ignored", "draft", "or self._creation_waits(kept)", ""),
@@ -113,7 +113,7 @@ OF_CONTAINERS = (
         "return self.mute.union(self.pulls)",
         "return self.mute",
     ),
-    _numbered("an image that can't be had is not told", "replicas", "    _tell_of_pulls(draft)\n", ""),
+    _numbered("an image that can't be had is not told", "replicas", "    _note_failed_pulls(draft)\n", ""),
     _numbered(
         "an image is looked for when nothing is missing",
         "replicas",
@@ -123,7 +123,7 @@ OF_CONTAINERS = (
     _numbered(
         "what serves goes for an image that can't be had",
         "rollout",
-        "if not (member.healthy and replicas.is_untried(draft)) and may_leave",
+        "if not (member.healthy and replicas.must_create_first(draft)) and may_leave",
         "if may_leave",
     ),
     # slots
@@ -158,9 +158,11 @@ OF_CONTAINERS = (
     _numbered("a crash loop is not told", "replicas", "elif failure.count >= CRASH_LOOP_ENDS:", "elif False:"),
     _numbered("a partition is not told", "replicas", "    if census.observed.partitioned:\n", "    if False:\n"),
     _numbered("silent sources are not told", "replicas", "    if census.observed.silent:\n", "    if False:\n"),
-    _numbered("a removal waits without a reason", "planner", "(replicas.tell_of_left, _remove_all)", "(_remove_all,)"),
+    _numbered(
+        "a removal waits without a reason", "planner", "(replicas.note_blocked_deletion, _remove_all)", "(_remove_all,)"
+    ),
     # the dead
-    _numbered("the dead are never buried", "planner", "    replicas.bury,\n", ""),
+    _numbered("the dead are never buried", "planner", "    replicas.remove_exited,\n", ""),
     _numbered("the dead are buried while their slot is filled", "replicas", "if member.slot in coming:", "if False:"),
     _numbered("no logs are kept", "replicas", "if not is_last or member.slot not in used:", "if True:"),
     _numbered(
@@ -192,7 +194,7 @@ OF_CONTAINERS = (
         "        if not is_current(census.desired, member) and member.id not in draft.awaited:\n",
         "        if False:\n",
     ),
-    _numbered("the unhealthy serve on", "planner", "    health.stop_sick,\n", ""),
+    _numbered("the unhealthy serve on", "planner", "    health.stop_unhealthy,\n", ""),
     _numbered(
         "what only starts is stopped",
         "health",
@@ -203,8 +205,8 @@ OF_CONTAINERS = (
     _numbered(
         "of numbered ones the healthy go first",
         "members",
-        "return (counts, LIVES_BY_WORTH[member.life], well, current,",
-        "return (not counts, LIVES_BY_WORTH[member.life], not well, current,",
+        "return (counts, REMOVAL_RANK[member.life], well, current,",
+        "return (not counts, REMOVAL_RANK[member.life], not well, current,",
     ),
     _numbered("duplicates are as good as others", "members", "current, -duplicates[member.id])", "current, 0)"),
     _numbered(
@@ -235,20 +237,20 @@ OF_CONTAINERS = (
     _numbered(
         "what was overtaken makes up for what is proven",
         "rollout",
-        "(0 if member.id in young.outdated else len(young.outdated))",
+        "(0 if member.id in unproven.outdated else len(unproven.outdated))",
         "0",
     ),
     _numbered(
         "old ones that have not proven themselves make up for nothing new",
         "rollout",
-        "owed = len(young.current) + (0 if",
+        "owed = len(unproven.current) + (0 if",
         "owed = (0 if",
     ),
     _numbered("nobody looks when the next one counts", "planner", "    rollout.await_ready,\n", ""),
     _numbered(
         "a roll that comes no closer is not told",
         "planner",
-        "    rollout.await_ready,\n    rollout.tell_late,\n",
+        "    rollout.await_ready,\n    rollout.note_overdue,\n",
         "    rollout.await_ready,\n",
     ),
     _numbered(
@@ -275,13 +277,13 @@ OF_CONTAINERS = (
     ),
     # the settled template
     _numbered(
-        "what ends in a roll that never gets well is lost to it", "planner", "    replicas.fill_as_before,\n", ""
+        "what ends in a roll that never gets well is lost to it", "planner", "    replicas.fill_from_settled,\n", ""
     ),
     _numbered("what is available is not enough to go on", "members", " or _is_proven(census):", ":"),
     _numbered(
         "more are made as before than must serve",
         "members",
-        "- len(coming(census)) - being_made(census))",
+        "- len(settled_starting(census)) - settled_in_flight(census))",
         ")",
     ),
     _numbered(
@@ -302,7 +304,7 @@ OF_CONTAINERS = (
     _numbered(
         "new ones take the room of those that wait to be made as before",
         "rollout",
-        "- draft.total - draft.kept_waiting",
+        "- draft.total - draft.settled_waiting",
         "- draft.total",
     ),
     _numbered(

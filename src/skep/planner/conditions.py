@@ -33,7 +33,7 @@ _NOTED = {
     NoteKind.PARTITION_SUSPECTED: ConditionType.PARTITION_SUSPECTED,
 }
 
-ENDS_MAX = 10
+DOUBLINGS_MAX = 10
 """Number of exits after which the required healthy time stops doubling."""
 
 _FAILED = {
@@ -105,7 +105,7 @@ def _lasting_s(census: Census, member: Member) -> float:
     asked_s = census.desired.lasting_s
     count = census.failure(member.slot or "", ActionKind.START)
     ends = bool(member.detail) if census.desired.in_place else count.count if count else 0
-    return max(asked_s, min(LASTING_MAX_S, asked_s * 2.0 ** min(ends, ENDS_MAX)))
+    return max(asked_s, min(LASTING_MAX_S, asked_s * 2.0 ** min(ends, DOUBLINGS_MAX)))
 
 
 def conditions(
@@ -179,14 +179,14 @@ def _was_complete(desired: Desired, ledger: Ledger) -> bool:
 
 def _failures(desired: Desired, ledger: Ledger) -> list[Condition]:
     """Report the most frequent failure as ReplicaFailure, and a mere wait (count 0) as Waiting."""
-    worded = [f for f in ledger.failures if f.message and not _is_told_elsewhere(desired, ledger, f)]
+    worded = [f for f in ledger.failures if f.message and not _is_reported_elsewhere(desired, ledger, f)]
     failed = sorted((f for f in worded if f.count), key=lambda f: (-f.count, f.subject, f.kind))
     waiting = sorted((f for f in worded if not f.count), key=lambda f: (f.subject, f.kind))
     found = [Condition(_type(f.message, f.kind), True, _FAILED[f.kind], f.message) for f in failed[:1]]
     return found + [Condition(ConditionType.WAITING, True, "NotReady", f.message) for f in waiting[:1]]
 
 
-def _is_told_elsewhere(desired: Desired, ledger: Ledger, failure: Failure) -> bool:
+def _is_reported_elsewhere(desired: Desired, ledger: Ledger, failure: Failure) -> bool:
     """Whether to leave a failure out of ReplicaFailure.
 
     Crash loops, failed pulls and permanent refusals have their own conditions (W30, W32). A source's failure matters

@@ -270,15 +270,15 @@ def swarm_refusal(spec: WorkloadSpec) -> str:
 
 def refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
     """One sentence for each field that these engines do not support. The text is part of the fingerprint."""
-    return "; ".join(filter(None, (*_lastingly_refused(spec, engines), _network_refusal(spec, engines))))
+    return "; ".join(filter(None, (*_permanent_refusals(spec, engines), _network_refusal(spec, engines))))
 
 
 def is_refused_for_good(spec: WorkloadSpec, engines: Sequence[EngineState]) -> bool:
     """Whether a refusal lasts until the spec changes. An engine upgrade can end the one for networks."""
-    return any(_lastingly_refused(spec, engines))
+    return any(_permanent_refusals(spec, engines))
 
 
-def _lastingly_refused(spec: WorkloadSpec, engines: Sequence[EngineState]) -> tuple[str, ...]:
+def _permanent_refusals(spec: WorkloadSpec, engines: Sequence[EngineState]) -> tuple[str, ...]:
     return (*_always_refused(spec), *_classic_refused(spec, engines), _constraint_refusal(spec))
 
 

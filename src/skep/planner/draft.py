@@ -7,14 +7,14 @@ from functools import cached_property
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Reason
 from skep.model.state import Failure, Life, Member
 from skep.planner import members, placement, quorum
-from skep.planner.members import ENDED, Census, is_current, is_kept, proven_s
+from skep.planner.members import ENDED, Census, is_current, is_own_machine, proven_s
 from skep.planner.placement import Places
 
 BURST_MAX = 500
 """Most actions in flight for one object. Each is stored before it starts (W8)."""
 
 
-class Young:
+class Unproven:
     """Numbered members that are healthy but not proven yet, except those drafted for removal (W44).
 
     `longest_s` is the longest healthy time among them; None if there are none.
@@ -22,10 +22,10 @@ class Young:
 
     def __init__(self, census: Census) -> None:
         desired, least_s = census.desired, proven_s(census.desired)
-        young = [m for m in census.staying if m.healthy and m.well_s < least_s] if desired.numbered else []
-        self.current = {m.id for m in young if is_current(desired, m)}
-        self.outdated = {m.id for m in young} - self.current
-        self.longest_s = max((m.well_s for m in young), default=None)
+        unproven = [m for m in census.staying if m.healthy and m.well_s < least_s] if desired.numbered else []
+        self.current = {m.id for m in unproven if is_current(desired, m)}
+        self.outdated = {m.id for m in unproven} - self.current
+        self.longest_s = max((m.well_s for m in unproven), default=None)
 
     def leave(self, member: Member) -> None:
         """Account for a drafted removal."""
@@ -49,9 +49,9 @@ class Draft:
         self.removals = census.removing
         self.creations = 0
         """Drafted creations. `removals` also includes those in flight."""
-        self.kept_openings: set[str] = set()
+        self.settled_openings: set[str] = set()
         """The `openings` to fill from the settled template."""
-        self.kept_creations = 0
+        self.settled_creations = 0
         """Drafted creations from the settled template."""
         self._paced = 0
         """Drafted creations that count towards the batch. Those on throttled sources do not."""
@@ -59,7 +59,7 @@ class Draft:
         """The member count once all drafted and in-flight actions succeed."""
         self.going = sum(m.life not in ENDED for m in census.leaving)
         """Members whose removal is drafted or in flight. They still count against the surge (W42)."""
-        self.young = Young(census)
+        self.unproven = Unproven(census)
         self.available = census.available
         """Healthy members left after the drafted removals."""
 
@@ -74,14 +74,14 @@ class Draft:
         return members.awaited(self.census, self.now_s)
 
     @property
-    def kept_waiting(self) -> int:
+    def settled_waiting(self) -> int:
         """The number of slots that are reserved for the settled template and not filled yet."""
-        return len(self.kept_openings) - self.kept_creations
+        return len(self.settled_openings) - self.settled_creations
 
-    def hold_as_before(self, slots: Collection[str]) -> None:
+    def reserve_for_settled(self, slots: Collection[str]) -> None:
         """Reserve slots for the settled template, even if they cannot be filled yet."""
         self.openings.update(slots)
-        self.kept_openings.update(slots)
+        self.settled_openings.update(slots)
 
     @cached_property
     def creations_max(self) -> int:
@@ -137,18 +137,18 @@ class Draft:
         numbered = self.census.desired.numbered
         if action.kind is ActionKind.CREATE:
             self.creations += 1
-            self.kept_creations += bool(action.fingerprint)
+            self.settled_creations += bool(action.fingerprint)
             self.total += 1
             if numbered:
                 self.places.add(action.source, bool(action.fingerprint))
-                self._paced += action.source not in self._asked_alone(bool(action.fingerprint))
+                self._paced += action.source not in self._throttled(bool(action.fingerprint))
         elif action.kind in REMOVALS:
             member = self.census.by_id[action.member]
             self.removals += 1
             self.total -= member.life not in ENDED
             self.going += member.life not in ENDED
             self.available -= member.healthy
-            self.young.leave(member)
+            self.unproven.leave(member)
             if numbered and member.life not in ENDED:
                 self.places.leave(member)
         if numbered and action.member:
@@ -162,7 +162,7 @@ class Draft:
         """
         not_ours = member.foreign and member.life is not Life.GONE and reason is not Reason.REMOVED
         unheard = member.life is Life.DEAD and member.source in self.census.observed.silent
-        if is_kept(self.census.desired, member) and reason is not Reason.REMOVED:
+        if is_own_machine(self.census.desired, member) and reason is not Reason.REMOVED:
             self.note(NoteKind.HELD, member.id, f"skep runs on {member.slot} and cannot remove its own machine")
             return False
         if not_ours or unheard or member.id in self.census.busy or self.removals >= limit:
@@ -203,7 +203,7 @@ class Draft:
 
         `kept` selects the settled template, which is not delayed by failures of the new one.
         """
-        desired, alone = self.census.desired, self._asked_alone(kept)
+        desired, alone = self.census.desired, self._throttled(kept)
         full = self.census.creations + self.creations >= desired.limits.parallel
         full = full or self._is_full()
         over = self._paced >= self.creations_max
@@ -215,11 +215,11 @@ class Draft:
             action = Action(ActionKind.CREATE, reason, slot, source=source, fingerprint=fingerprint)
             return not paced and self.try_change(action)
         if not self.places.will_have_room():
-            self._note_nowhere()
+            self._note_unplaceable()
         return False
 
-    def _asked_alone(self, kept: bool) -> frozenset[str]:
-        return self.census.asked_alone_for_settled if kept else self.census.asked_alone
+    def _throttled(self, kept: bool) -> frozenset[str]:
+        return self.census.throttled_for_settled if kept else self.census.throttled
 
     def _creation_waits(self, kept: bool) -> bool:
         failure = self.census.failure("", ActionKind.CREATE)
@@ -227,7 +227,7 @@ class Draft:
             return False
         return self.backing_off("", ActionKind.CREATE) is not None
 
-    def _note_nowhere(self) -> None:
+    def _note_unplaceable(self) -> None:
         """Note why no source can take a replica. Sources that are wholly unreachable were noted earlier."""
         mute = set(self.places.silent) - self.census.observed.silent
         if mute:

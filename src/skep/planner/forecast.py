@@ -11,12 +11,21 @@ from itertools import islice
 from skep.model.plan import ActionKind, NoteKind, Plan
 from skep.model.state import EVERYTHING, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
 from skep.planner import members
-from skep.planner.health import is_sick, patience_left_s
-from skep.planner.members import ENDED, Census, is_count, is_current, is_evidence, last_exited, proven_s, take
-from skep.planner.messages import AS_BEFORE, of_source
+from skep.planner.health import is_unhealthy_too_long, replaced_in_s
+from skep.planner.members import (
+    ENDED,
+    Census,
+    is_count,
+    is_current,
+    is_from_failed_rollout,
+    last_exited,
+    proven_s,
+    take,
+)
+from skep.planner.messages import FROM_PREVIOUS, of_source
 from skep.planner.placement import Places
 from skep.planner.planner import taken_slots
-from skep.planner.replicas import candidates, candidates_as_before
+from skep.planner.replicas import candidates, settled_candidates
 from skep.planner.restarts import is_exhausted
 
 LEFT_ALONE = "not replaced until you change the spec or use skep workload retry"
@@ -142,9 +151,9 @@ class Outlook:
     def _opened(self, slot: str) -> Next:
         if self.desired.hold:
             return Next(f"waits: {self.desired.hold}")
-        if slot in self._kept_numbers:
+        if slot in self._settled_numbers:
             coming = self._of_number(slot)
-            return replace(coming, text=f"{coming.text} ({AS_BEFORE})")
+            return replace(coming, text=f"{coming.text} ({FROM_PREVIOUS})")
         return self._of_number(slot) if self.desired.numbered else self._of_slot(slot)
 
     def _empty(self) -> Sequence[str]:
@@ -153,8 +162,8 @@ class Outlook:
         if desired.removed:
             return ()
         if desired.numbered:
-            kept = len(self._kept_numbers)
-            return (*self._kept_numbers, *self._empty_numbers(max(room, self._room_to_roll()) - kept))
+            kept = len(self._settled_numbers)
+            return (*self._settled_numbers, *self._empty_numbers(max(room, self._room_to_roll()) - kept))
         if desired.slots is None:
             return [""] * max(0, room)
         taken = taken_slots(census)
@@ -163,12 +172,12 @@ class Outlook:
     # --- Containers
 
     @cached_property
-    def _kept_numbers(self) -> Sequence[str]:
-        """The slots that `replicas.fill_as_before` would take."""
+    def _settled_numbers(self) -> Sequence[str]:
+        """The slots that `replicas.fill_from_settled` would take."""
         census, desired = self._census, self.desired
         room = desired.size + desired.max_surge - len(census.staying) - len(census.creating)
-        room = min(room, members.short(census, census.available, self.now_s))
-        return list(islice(candidates_as_before(census, *self._taken_numbers), max(0, room)))
+        room = min(room, members.settled_to_create(census, census.available, self.now_s))
+        return list(islice(settled_candidates(census, *self._taken_numbers), max(0, room)))
 
     @cached_property
     def _awaited(self) -> frozenset[str]:
@@ -176,12 +185,12 @@ class Outlook:
 
     @cached_property
     def _is_unproven(self) -> bool:
-        return members.applies(self._census, self.now_s)
+        return members.uses_settled(self._census, self.now_s)
 
     def _empty_numbers(self, room: int) -> Sequence[str]:
         """The slots that `replicas.fill` would take after that."""
         held, vacated = self._taken_numbers
-        return list(islice(candidates(self._census, held.union(self._kept_numbers), vacated), max(0, room)))
+        return list(islice(candidates(self._census, held.union(self._settled_numbers), vacated), max(0, room)))
 
     @cached_property
     def _taken_numbers(self) -> tuple[set[str | None], set[str | None]]:
@@ -196,10 +205,10 @@ class Outlook:
             return 0
         total = len(census.staying) + len(census.creating)
         new = len(census.current) + sum(is_current(desired, e) for e in census.creating)
-        return min(desired.size + desired.max_surge - total, desired.size - new + len(self._kept_numbers))
+        return min(desired.size + desired.max_surge - total, desired.size - new + len(self._settled_numbers))
 
     def _of_number(self, slot: str) -> Next:
-        kept = slot in self._kept_numbers
+        kept = slot in self._settled_numbers
         ended, refused = self.restarts(slot), self._census.failure("", ActionKind.CREATE)
         ended = None if ended is not None and ended.settled and not kept else ended
         why = ended.message if ended else ""
@@ -255,16 +264,16 @@ class Outlook:
             return Next(KEPT)
         if self.desired.removed:
             return Next("removed")
-        if self._last_dead.get(member.slot) != member:
+        if self._last_exited.get(member.slot) != member:
             return Next("removed")
         successor = self._successors.get(member.slot or "")
         if successor is not None:
             return successor
-        kept = member.slot in self._borne or self._is_unproven or is_evidence(self.desired, member)
+        kept = member.slot in self._occupied or self._is_unproven or is_from_failed_rollout(self.desired, member)
         return Next(KEPT) if kept else Next("removed")
 
     @cached_property
-    def _last_dead(self) -> Mapping[str | None, Member]:
+    def _last_exited(self) -> Mapping[str | None, Member]:
         """The last exited container represents its slot until the next creation starts."""
         return last_exited(self._census.dead)
 
@@ -273,12 +282,12 @@ class Outlook:
         return {o.slot: o.next for o in self.openings if o.entry is None}
 
     @cached_property
-    def _borne(self) -> frozenset[str | None]:
+    def _occupied(self) -> frozenset[str | None]:
         return frozenset({m.slot for m in self._census.staying} | {e.slot for e in self._census.creating})
 
     def is_told_by_the_dead(self, opening: Opening) -> bool:
         """Whether the row of the slot's last exited container already shows the next step."""
-        return opening.entry is None and bool(opening.slot) and opening.slot in self._last_dead
+        return opening.entry is None and bool(opening.slot) and opening.slot in self._last_exited
 
     def _of_old(self, member: Member) -> Next:
         if self.desired.paused:
@@ -286,7 +295,7 @@ class Outlook:
         if self.desired.hold:
             return Next(f"kept: {self.desired.hold}")
         if member.id in self._awaited:
-            return Next(f"kept while it starts ({AS_BEFORE})")
+            return Next(f"kept while it starts ({FROM_PREVIOUS})")
         return Next("removed when a new replica is available" if member.healthy else "removed")
 
     # --- Machines
@@ -303,7 +312,7 @@ class Outlook:
         desired, kinds = self.desired, {n.kind for n in self.plan.notes}
         if desired.removed or member.life in ENDED:
             return Next("removed")
-        if is_sick(desired, member):
+        if is_unhealthy_too_long(desired, member):
             restricted = NoteKind.REMEDIATION_RESTRICTED in kinds
             return Next("kept: too many machines are unhealthy") if restricted else Next("queued for replacement")
         if not is_current(desired, member):
@@ -311,7 +320,7 @@ class Outlook:
         if member.drift:
             return Next("repaired in place")
         if member.sick_s > 0:
-            at_s = self.look_s + patience_left_s(desired, member)
+            at_s = self.look_s + replaced_in_s(desired, member)
             return Next("replaced if still unhealthy", at_s)
         return Next()
 

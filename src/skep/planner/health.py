@@ -6,21 +6,21 @@ from skep.model.plan import Action, ActionKind, NoteKind, Reason
 from skep.model.spec import Key
 from skep.model.state import EVERYTHING, HEALTH, Desired, Health, Life, Member, Observed, Role
 from skep.planner.draft import Draft
-from skep.planner.members import Census, health_known, is_current, is_unheard
+from skep.planner.members import Census, health_known, is_current, is_cut_off
 
 
 def start_stopped(draft: Draft) -> None:
     """Restart stopped machines. Replace a machine after too many failed starts, unless it is a manager."""
     for member in draft.untouched():
-        if member.life is not Life.STOPPED or _is_not_worth_it(draft, member):
+        if member.life is not Life.STOPPED or _is_unneeded(draft, member):
             continue
-        if _start_is_hopeless(draft.census, member):
+        if _starts_exhausted(draft.census, member):
             draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
         else:
             draft.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
 
 
-def _is_not_worth_it(draft: Draft, member: Member) -> bool:
+def _is_unneeded(draft: Draft, member: Member) -> bool:
     """Surplus machines are not restarted, except managers, whose vote may be needed."""
     return member.id in draft.unwanted and not _votes(draft.census.desired)
 
@@ -29,19 +29,19 @@ def _votes(desired: Desired) -> bool:
     return desired.role is Role.MANAGER and desired.formed
 
 
-def _start_is_hopeless(census: Census, member: Member) -> bool:
+def _starts_exhausted(census: Census, member: Member) -> bool:
     failure = census.failure(member.id, ActionKind.START)
     return not _votes(census.desired) and failure is not None and failure.count >= census.desired.limits.start_attempts
 
 
-def replace_sick(draft: Draft) -> None:
+def replace_unhealthy(draft: Draft) -> None:
     """Replace unhealthy machines one at a time. If too many are unhealthy, assume another cause (N28, N29)."""
     census = draft.census
     if not health_known(census.observed) or census.desired.in_place or census.desired.hold:
         return
-    sick = [m for m in census.staying if is_sick(census.desired, m)]
+    sick = [m for m in census.staying if is_unhealthy_too_long(census.desired, m)]
     _wake_for_the_next(draft)
-    if len(sick) > _brake(census.desired):
+    if len(sick) > _unhealthy_max(census.desired):
         draft.note(NoteKind.REMEDIATION_RESTRICTED, detail=f"{len(sick)} of {census.desired.size} are unhealthy")
         return
     free = {m.id for m in draft.untouched()}
@@ -64,7 +64,7 @@ def start_created(draft: Draft) -> None:
             draft.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
 
 
-def stop_sick(draft: Draft) -> None:
+def stop_unhealthy(draft: Draft) -> None:
     """Stop unhealthy containers. Each stop counts as an exit, so the restart back-off applies (W30, W37).
 
     All are stopped at once, which costs no capacity; replacements come in batches (W9). Jobs are left to exit.
@@ -83,33 +83,33 @@ def stop_sick(draft: Draft) -> None:
             draft.wake_in(desired.limits.unhealthy_after_s - member.sick_s)
 
 
-def is_sick(desired: Desired, member: Member) -> bool:
+def is_unhealthy_too_long(desired: Desired, member: Member) -> bool:
     """Whether a member has been unhealthy for too long, or was not healthy within the start-up time (N27)."""
     if member.life is not Life.RUNNING and member.life is not Life.PENDING:
         return False
-    return member.sick_s > 0 and member.sick_s >= _patience_s(desired, member)
+    return member.sick_s > 0 and member.sick_s >= _health_timeout_s(desired, member)
 
 
-def patience_left_s(desired: Desired, member: Member) -> float:
+def replaced_in_s(desired: Desired, member: Member) -> float:
     """Seconds until an unhealthy member is replaced (N27)."""
-    return _patience_s(desired, member) - member.sick_s
+    return _health_timeout_s(desired, member) - member.sick_s
 
 
-def _patience_s(desired: Desired, member: Member) -> float:
+def _health_timeout_s(desired: Desired, member: Member) -> float:
     if member.health is Health.UNHEALTHY:
         return desired.limits.unhealthy_after_s
     return desired.limits.startup_s
 
 
-def _brake(desired: Desired) -> int:
+def _unhealthy_max(desired: Desired) -> int:
     """Replacement stops above this many unhealthy members (N28). `quorum` protects a single manager."""
     return max(1, desired.size // 3)
 
 
 def _wake_for_the_next(draft: Draft) -> None:
     for member in draft.census.staying:
-        if member.sick_s > 0 and not is_sick(draft.census.desired, member):
-            draft.wake_in(_patience_s(draft.census.desired, member) - member.sick_s)
+        if member.sick_s > 0 and not is_unhealthy_too_long(draft.census.desired, member):
+            draft.wake_in(_health_timeout_s(draft.census.desired, member) - member.sick_s)
 
 
 # --- Health timers
@@ -157,7 +157,7 @@ class Sickness:
     def _heard_s(self, desired: Desired, observed: Observed, now_s: float) -> float:
         """Seconds since the last outage, ignoring short ones."""
         key = desired.key
-        if is_unheard(desired, observed):
+        if is_cut_off(desired, observed):
             self._silent_since.setdefault(key, now_s)
             return 0.0
         if now_s - self._silent_since.pop(key, now_s) >= SILENCE_S:

@@ -121,7 +121,7 @@ def _batches(view: View) -> Iterator[str]:
     if not view.desired.numbered or not view.creates:
         return
     failed = ("", ActionKind.CREATE) in view.failures
-    asked = [e for e in view.creating if not _is_asked_alone(view, e.source, view.is_settled(e))]
+    asked = [e for e in view.creating if not _is_throttled(view, e.source, view.is_settled(e))]
     made = 0 if failed else sum(e.phase is Phase.CREATED for e in asked)
     pending = len(asked) - made
     streak, begun = 0 if failed else view.ledger.streak + made, _paced(view)
@@ -133,10 +133,10 @@ def _batches(view: View) -> Iterator[str]:
 
 
 def _paced(view: View) -> int:
-    return sum(not _is_asked_alone(view, a.source, bool(a.fingerprint)) for a in view.creates)
+    return sum(not _is_throttled(view, a.source, bool(a.fingerprint)) for a in view.creates)
 
 
-def _is_asked_alone(view: View, source: str, settled: bool) -> bool:
+def _is_throttled(view: View, source: str, settled: bool) -> bool:
     """Whether a source left a creation unanswered or failed to pull this template's image."""
     failure = view.failures.get((source, ActionKind.CREATE))
     return failure is not None and bool(failure.counted or (failure.pull and (failure.settled or not settled)))
@@ -167,7 +167,7 @@ def _proofs(view: View) -> Iterator[str]:
         yield f"{going[0].id} would be removed, and only {sure} have proven to be available"
 
 
-def _as_before(view: View) -> Iterator[str]:
+def _settled_fallback(view: View) -> Iterator[str]:
     """Until a new member is proven, the settled template fills the gap to the required minimum and no more.
 
     The check has no clock, so in an overdue rollout it allows these creations without requiring them (W42, W45).
@@ -175,16 +175,16 @@ def _as_before(view: View) -> Iterator[str]:
     made = [a for a in view.creates if a.fingerprint]
     if any(a.fingerprint != view.desired.settled for a in made):
         yield "a replica would be created from neither the desired nor the previous template"
-    missing = _missing_as_before(view)
+    missing = _missing_settled(view)
     if len(made) > missing:
         yield f"{len(made)} would be created from the previous template, and {missing} are missing"
     left, total = missing - len(made), len(view.staying) + len(view.promised) + len(view.creates)
-    is_new = len(view.creates) > len(made) and _is_there_any_settled(view)
+    is_new = len(view.creates) > len(made) and _has_settled(view)
     if is_new and left > 0 and total + left > view.desired.size + view.desired.max_surge:
         yield f"{left} are needed from the previous template, and new ones would take their room"
 
 
-def _missing_as_before(view: View) -> int:
+def _missing_settled(view: View) -> int:
     desired = view.desired
     least_s = PROVEN_S if desired.limits.min_ready_s is None else desired.limits.min_ready_s
     if not desired.settled or not desired.numbered or desired.paused or desired.once or desired.removed:
@@ -198,7 +198,7 @@ def _missing_as_before(view: View) -> int:
     return max(0, desired.size - desired.max_unavailable - serving - coming - unheard)
 
 
-def _is_there_any_settled(view: View) -> bool:
+def _has_settled(view: View) -> bool:
     alive = any(view.is_settled(m) and (m.healthy or _may_serve_soon(view, m)) for m in view.alive)
     return alive or any(view.is_settled(e) for e in view.promised)
 
@@ -209,11 +209,11 @@ def _may_serve_soon(view: View, member: Member) -> bool:
     return not (refused or member.healthy or member.health is Health.UNHEALTHY)
 
 
-def _graves(view: View) -> Iterator[str]:
+def _keeps_last_exited(view: View) -> Iterator[str]:
     """A slot that is in use or will be filled keeps its last exited container for the logs."""
     if not view.desired.numbered or view.desired.removed:
         return
-    last = _last_dead(view)
+    last = _last_exited(view)
     buried = {a.member for a in view.removals} & {m.id for m in last.values()}
     if not buried:
         return
@@ -227,18 +227,18 @@ def _graves(view: View) -> Iterator[str]:
 def _due(view: View, last: dict[str, Member]) -> set[str]:
     """The lowest slots with an exit, one for each missing replica."""
     held = {m.slot for m in view.staying} | {e.slot for e in view.creating} | {a.slot for a in view.creates}
-    borne = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)}
+    occupied = {m.slot for m in view.observed.members if m.life not in (Life.GONE, Life.DEAD)}
     counted = {f.subject for f in view.ledger.failures if f.kind is ActionKind.START and f.counted and f.count}
-    empty = sorted((s for s in counted | (last.keys() - borne) if s.isdecimal() and s not in held), key=int)
+    empty = sorted((s for s in counted | (last.keys() - occupied) if s.isdecimal() and s not in held), key=int)
     return set(empty[: max(0, view.desired.size - len(view.staying) - len(view.promised) - len(view.creates))])
 
 
-def _last_dead(view: View) -> dict[str, Member]:
+def _last_exited(view: View) -> dict[str, Member]:
     dead = [m for m in view.observed.members if m.life is Life.DEAD and m.id not in view.removing]
     return {m.slot: m for m in sorted(dead, key=lambda m: (-m.sick_s, m.created_s, m.id)) if m.slot is not None}
 
 
-def _dead_ends(view: View) -> Iterator[str]:
+def _never_restarts_exited(view: View) -> Iterator[str]:
     """An exited container is never restarted or updated."""
     for action in view.plan.actions:
         member = view.by_id.get(action.member)
@@ -246,7 +246,17 @@ def _dead_ends(view: View) -> Iterator[str]:
             yield f"{member.id} has exited and can only be removed"
 
 
-NUMBERED_RULES = (_stops, _numbers, _sources, _batches, _pulls, _proofs, _as_before, _graves, _dead_ends)
+NUMBERED_RULES = (
+    _stops,
+    _numbers,
+    _sources,
+    _batches,
+    _pulls,
+    _proofs,
+    _settled_fallback,
+    _keeps_last_exited,
+    _never_restarts_exited,
+)
 """For groups and services, these rules only forbid stopping a member."""
 
 
@@ -343,7 +353,7 @@ def _floor(view: View) -> Iterator[str]:
         yield f"{left} would be available, and at least {view.desired.size - spare} must be"
 
 
-def _victims(view: View) -> Iterator[str]:
+def _surplus(view: View) -> Iterator[str]:
     """Without named slots, only the excess is removed as surplus, and healthy members last (W18)."""
     if view.desired.slots is not None or view.desired.removed:
         return
@@ -365,12 +375,12 @@ def _reasons(view: View) -> Iterator[str]:
     for action in view.removals:
         member = view.by_id.get(action.member)
         if member is not None:
-            yield from _unreasonable(view, action, member)
+            yield from _false_reasons(view, action, member)
     if sum(a.reason is Reason.UNHEALTHY for a in view.removals) > 1:
         yield "more than one would be replaced as unhealthy at once"
 
 
-def _unreasonable(view: View, action: Action, member: Member) -> Iterator[str]:
+def _false_reasons(view: View, action: Action, member: Member) -> Iterator[str]:
     if action.reason is Reason.UNHEALTHY and member.healthy:
         yield f"{member.id} would be removed as unhealthy, but is healthy"
     if action.reason is Reason.OUTDATED and view.is_current(member):
@@ -480,7 +490,7 @@ _RULES = (
     _own,
     _ceiling,
     _floor,
-    _victims,
+    _surplus,
     _reasons,
     _removal_of_the_key,
     _pauses,

@@ -20,8 +20,8 @@ from functools import cached_property
 from skep.model.plan import REMOVALS, ActionKind
 from skep.model.state import EVERYTHING, HEALTH, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
 
-_WORTH = (Life.GONE, Life.DEAD, Life.STOPPED, Life.PENDING, Life.UNKNOWN, Life.RUNNING)
-LIVES_BY_WORTH = {life: worth for worth, life in enumerate(_WORTH)}
+_LIVES_IN_REMOVAL_ORDER = (Life.GONE, Life.DEAD, Life.STOPPED, Life.PENDING, Life.UNKNOWN, Life.RUNNING)
+REMOVAL_RANK = {life: worth for worth, life in enumerate(_LIVES_IN_REMOVAL_ORDER)}
 """Removal rank of each life; the lowest is removed first (semantics.md 3.4)."""
 
 NUMBER_DIGITS_MAX = 9
@@ -31,7 +31,7 @@ ENDED = frozenset({Life.GONE, Life.DEAD})
 """Members in these states do not count towards the size (W7)."""
 
 
-PATIENCE_S = 60.0
+GRACE_S = 60.0
 """After a restart of skep or an outage, a rollout gets this long plus MinReady before it can be overdue (W46)."""
 
 PROVEN_S = 2.0
@@ -79,14 +79,14 @@ class Census:
         return progress.since_s + limit_s
 
     @cached_property
-    def unwatched_s(self) -> float:
+    def grace_left_s(self) -> float:
         """The rest of the grace period after a restart of skep or an outage."""
         limits = self.desired.limits
-        return max(0.0, min(limits.progress_s, PATIENCE_S + (limits.min_ready_s or 0.0)) - self.observed.heard_s)
+        return max(0.0, min(limits.progress_s, GRACE_S + (limits.min_ready_s or 0.0)) - self.observed.heard_s)
 
     def late_in_s(self, now_s: float) -> float:
         """Seconds until the rollout is overdue; 0 once it is (W46)."""
-        return max(0.0, self.late_at_s - now_s, self.unwatched_s)
+        return max(0.0, self.late_at_s - now_s, self.grace_left_s)
 
     @cached_property
     def by_id(self) -> Mapping[str, Member]:
@@ -134,12 +134,12 @@ class Census:
         return {f.subject: f for f in self.ledger.failures if f.pull}
 
     @cached_property
-    def asked_alone(self) -> frozenset[str]:
+    def throttled(self) -> frozenset[str]:
         """Sources that get one creation at a time, outside the batches."""
         return self.mute.union(self.pulls)
 
     @cached_property
-    def asked_alone_for_settled(self) -> frozenset[str]:
+    def throttled_for_settled(self) -> frozenset[str]:
         """The same for the settled template, which has its own image."""
         return self.mute.union(source for source, failure in self.pulls.items() if failure.settled)
 
@@ -169,13 +169,13 @@ def take(desired: Desired, observed: Observed, ledger: Ledger) -> Census:
         ledger=ledger,
         staying=tuple(m for m in others if m.life not in ENDED),
         leaving=tuple(m for m in members if m.id in leaving_ids),
-        gone=tuple(m for m in ended if not _is_kept(desired, m)),
-        dead=tuple(m for m in ended if _is_kept(desired, m)),
+        gone=tuple(m for m in ended if not _is_exited_container(desired, m)),
+        dead=tuple(m for m in ended if _is_exited_container(desired, m)),
         creating=tuple(e for e in ledger.entries if e.kind is ActionKind.CREATE and e.request not in seen),
     )
 
 
-def _is_kept(desired: Desired, member: Member) -> bool:
+def _is_exited_container(desired: Desired, member: Member) -> bool:
     """Whether this is an exited container, whose logs may still be useful."""
     return desired.numbered and member.life is Life.DEAD
 
@@ -202,7 +202,7 @@ def lasting_s(min_ready_s: float | None) -> float:
     return PROVEN_S if min_ready_s is None else min_ready_s
 
 
-def is_evidence(desired: Desired, member: Member) -> bool:
+def is_from_failed_rollout(desired: Desired, member: Member) -> bool:
     """Whether an exited member belongs to a failed rollout, so that its logs may show the cause (W47)."""
     return bool(desired.undone or desired.given_up) and not is_current(desired, member)
 
@@ -218,7 +218,7 @@ def removal_order(desired: Desired, member: Member) -> tuple[int, bool, bool, bo
     Unhealthy members are always removed before healthy ones (W18).
     """
     return (
-        LIVES_BY_WORTH[member.life],
+        REMOVAL_RANK[member.life],
         member.health is Health.HEALTHY,
         is_current(desired, member),
         member.leader,
@@ -246,7 +246,7 @@ def health_known(observed: Observed) -> bool:
     return HEALTH not in observed.silent
 
 
-def is_unheard(desired: Desired, observed: Observed) -> bool:
+def is_cut_off(desired: Desired, observed: Observed) -> bool:
     """Whether outages make progress impossible: a partition, or no eligible source is reachable (W46)."""
     away = observed.silent | observed.lost
     return EVERYTHING in away or observed.partitioned or (bool(desired.sources) and away.issuperset(desired.sources))
@@ -272,7 +272,7 @@ def last_exited(exited: Iterable[Member]) -> dict[str | None, Member]:
     return last
 
 
-def is_kept(desired: Desired, member: Member) -> bool:
+def is_own_machine(desired: Desired, member: Member) -> bool:
     """Whether skep runs on this machine, and so could not finish removing it (infrakit-compat.md 7, #838)."""
     return bool(desired.own) and member.slot == desired.own and member.life is Life.RUNNING
 
@@ -291,7 +291,7 @@ def is_settled(desired: Desired, one: Member | Entry) -> bool:
     return bool(desired.settled) and is_old and one.source in desired.sources
 
 
-def applies(census: Census, now_s: float) -> bool:
+def uses_settled(census: Census, now_s: float) -> bool:
     """Whether missing replicas are created from the settled template.
 
     No new member may be proven yet. Also, an old member must be healthy or starting, or the rollout must be overdue: if
@@ -301,7 +301,7 @@ def applies(census: Census, now_s: float) -> bool:
     if not desired.settled or desired.paused or desired.removed or desired.once or _is_proven(census):
         return False
     serving = any(m.healthy and is_settled(desired, m) for m in census.staying)
-    return serving or bool(coming(census)) or being_made(census) > 0 or not census.late_in_s(now_s)
+    return serving or bool(settled_starting(census)) or settled_in_flight(census) > 0 or not census.late_in_s(now_s)
 
 
 def _is_proven(census: Census) -> bool:
@@ -309,7 +309,7 @@ def _is_proven(census: Census) -> bool:
     return any(m.healthy and m.well_s >= least_s for m in census.current)
 
 
-def coming(census: Census) -> tuple[Member, ...]:
+def settled_starting(census: Census) -> tuple[Member, ...]:
     """Members of the settled template that are still starting."""
     return tuple(m for m in census.staying if is_settled(census.desired, m) and _is_coming(census, m))
 
@@ -320,7 +320,7 @@ def _is_coming(census: Census, member: Member) -> bool:
     return member.life not in ENDED and not member.healthy and member.health is not Health.UNHEALTHY
 
 
-def being_made(census: Census) -> int:
+def settled_in_flight(census: Census) -> int:
     """The number of unlisted creations from the settled template."""
     return sum(is_settled(census.desired, e) for e in census.creating)
 
@@ -332,18 +332,18 @@ def lacking(census: Census, available: int) -> int:
     return max(0, desired.size - desired.max_unavailable - available - unheard)
 
 
-def short(census: Census, available: int, now_s: float) -> int:
+def settled_to_create(census: Census, available: int, now_s: float) -> int:
     """The number of replicas to create from the settled template, if there is room."""
-    if not applies(census, now_s):
+    if not uses_settled(census, now_s):
         return 0
-    return max(0, lacking(census, available) - len(coming(census)) - being_made(census))
+    return max(0, lacking(census, available) - len(settled_starting(census)) - settled_in_flight(census))
 
 
 def awaited(census: Census, now_s: float) -> frozenset[str]:
     """IDs of the starting settled members that are needed. The rollout keeps them although they are outdated."""
-    if not applies(census, now_s):
+    if not uses_settled(census, now_s):
         return frozenset()
-    arriving = sorted(coming(census), key=lambda m: (m.life is not Life.RUNNING, m.created_s, m.id))
+    arriving = sorted(settled_starting(census), key=lambda m: (m.life is not Life.RUNNING, m.created_s, m.id))
     return frozenset(m.id for m in arriving[: lacking(census, census.available)])
 
 
@@ -368,7 +368,7 @@ def _numbered_order(census: Census, awaited: Collection[str]) -> Mapping[str, in
     def worth(member: Member) -> tuple[bool, int, bool, bool, int]:
         counts = member.healthy or member.id in awaited
         well, current = member.health is Health.HEALTHY, is_current(census.desired, member)
-        return (counts, LIVES_BY_WORTH[member.life], well, current, -duplicates[member.id])
+        return (counts, REMOVAL_RANK[member.life], well, current, -duplicates[member.id])
 
     def proof(member: Member) -> tuple[int, int, float, str]:
         """Least proven first: by healthy time in powers of two, then restarts, then age (W18)."""

@@ -45,7 +45,7 @@ TRIED_AGAIN = "the spec is unchanged; failed actions are retried"
 _ENDED = "exited, no longer needed for its logs"
 """Reason.DEAD for a container, which still exists on its engine."""
 
-AS_BEFORE = "from the previous template: no new replica is available yet"
+FROM_PREVIOUS = "from the previous template: no new replica is available yet"
 """Explains a replica that is created from the settled template."""
 
 UNSEEN = "no service found"
@@ -56,7 +56,7 @@ _ADOPTED = "already exists"
 _INCOMPLETE = "an image listed in Images is missing or outdated"
 """Reason.DRIFTED for a machine. Either the spec or an image on this host has changed."""
 
-_LEFT_SO = "the Swarm does not repair this by itself"
+_NOT_REPAIRED = "the Swarm does not repair this by itself"
 _RENEWED = "this host's credentials have changed"
 
 _ACTION_VERBS = {
@@ -126,12 +126,12 @@ def _why(kind: Kind, action: Action) -> str:
     if kind is Kind.GROUP and action.reason is Reason.DRIFTED:
         return _INCOMPLETE
     if action.detail and LEFT_SO.issuperset(action.detail):
-        return _LEFT_SO
+        return _NOT_REPAIRED
     if action.detail == (RENEWED,):
         return _RENEWED
     if kind is Kind.WORKLOAD and action.source and action.reason is Reason.DEAD:
         return _ENDED
-    return f"{_WHY[action.reason]} ({AS_BEFORE})" if action.fingerprint else _WHY[action.reason]
+    return f"{_WHY[action.reason]} ({FROM_PREVIOUS})" if action.fingerprint else _WHY[action.reason]
 
 
 def explain_note(note: Note, name: str = "") -> str:
@@ -144,10 +144,10 @@ def explain_note(note: Note, name: str = "") -> str:
 
 def of_source(source: str, message: str) -> str:
     """Prefix an error with its engine, naming the engine only once: `edge-1: could not pull image web:9: …`."""
-    return f"{source}: {unplaced(source, message)}"
+    return f"{source}: {without_source(source, message)}"
 
 
-def unplaced(source: str, message: str) -> str:
+def without_source(source: str, message: str) -> str:
     """Remove the engine's name from an error."""
     return message.replace(f" on {source}:", ":", 1)
 
@@ -244,12 +244,12 @@ def _failures(before: Record, after: Record, numbered: bool, now_s: float) -> It
     counted = {(f.subject, f.kind, f.pull): f.count for f in before.ledger.failures}
     for failure in after.ledger.failures:
         if failure.message and failure.count > counted.get((failure.subject, failure.kind, failure.pull), 0):
-            yield _told(after.key.kind, failure, numbered, now_s)
+            yield _failure_event(after.key.kind, failure, numbered, now_s)
 
 
-def _told(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> News:
+def _failure_event(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> News:
     if failure.pull:
-        told = unplaced(failure.subject, failure.message)
+        told = without_source(failure.subject, failure.message)
         return News("Failed", f"pull on {failure.subject}: {told}; {_next(failure, now_s)}")
     return _ended(failure, now_s) if numbered and failure.counted else _failed(kind, failure, now_s)
 
@@ -312,7 +312,7 @@ def _refused(before: Record, after: Record) -> Iterator[News]:
 
 # --- Rollout pace, for `skep plan`
 
-BLIND = "without a HealthCheck "
+NO_HEALTH_CHECK = "without a HealthCheck "
 """Prefix for the case that Swarm cannot tell when a replica is ready."""
 
 MADE_ANEW = (
@@ -342,7 +342,11 @@ def _of_one(spec: WorkloadSpec) -> str:
     if update_config(spec)["Order"] == "stop-first":
         why = f", since both would {clash_of(spec)}" if clash_of(spec) else ""
         return f"expect downtime: the only replica is stopped before its successor starts{why}"
-    return "" if has_health_check(spec) else f"{BLIND}the workload is unavailable while its only replica is replaced"
+    return (
+        ""
+        if has_health_check(spec)
+        else f"{NO_HEALTH_CHECK}the workload is unavailable while its only replica is replaced"
+    )
 
 
 def _of_many(spec: WorkloadSpec) -> str:
@@ -351,4 +355,4 @@ def _of_many(spec: WorkloadSpec) -> str:
     later = f", the next {one} {wait_s:g} s later" if wait_s else ""
     if clash_of(spec) and update_config(spec)["Order"] == "stop-first":
         later += f"; each is stopped before its successor starts, since both would {clash_of(spec)}"
-    return f"{'' if has_health_check(spec) else BLIND}{number} {many} replaced at a time{later}"
+    return f"{'' if has_health_check(spec) else NO_HEALTH_CHECK}{number} {many} replaced at a time{later}"

@@ -64,8 +64,8 @@ class Places:
         """Replicas on the current template, so that the spread is even after the rollout."""
         self._doubted = {s: f for s in self._order if (f := census.failure(s, ActionKind.CREATE)) is not None}
         self._failing = failing(census.ledger, now_s)
-        self._alone, self._mute = census.asked_alone, census.mute
-        self._alone_for_settled = census.asked_alone_for_settled
+        self._throttled, self._mute = census.throttled, census.mute
+        self._throttled_for_settled = census.throttled_for_settled
         trying = {e.source for e in census.ledger.entries if e.kind is ActionKind.CREATE}
         self.silent = [s for s in self._order if s in census.observed.silent or s in census.mute & trying]
         waiting = {s for s, failure in census.pulls.items() if failure.retry_s > now_s or s in trying}
@@ -78,7 +78,7 @@ class Places:
     def choose(self, kept: bool = False) -> str | None:
         """The source for the next replica; None if none has room. `kept` selects the settled template."""
         places = self._open_for_settled if kept else self._open
-        return min((s for s in places if self._has_room(self._held[s])), key=self._worth, default=None)
+        return min((s for s in places if self._has_room(self._held[s])), key=self._rank, default=None)
 
     def will_have_room(self) -> bool:
         """Whether a source will have room once the pending removals finish."""
@@ -87,7 +87,7 @@ class Places:
     def _has_room(self, there: int) -> bool:
         return not self._desired.per_source_max or there < self._desired.per_source_max
 
-    def _worth(self, source: str) -> tuple[bool, bool, int, int, int]:
+    def _rank(self, source: str) -> tuple[bool, bool, int, int, int]:
         """Sort key, best first. Failing sources come last; otherwise they would win for being empty."""
         doubt = self._doubted.get(source)
         is_doubted = doubt is not None and doubt.retry_s > self._now_s
@@ -98,9 +98,9 @@ class Places:
         self._load[source] += 1
         self._held[source] += 1
         self._last[source] += not kept
-        if source in self._alone and source in self._open:
+        if source in self._throttled and source in self._open:
             self._open.remove(source)
-        if source in self._alone_for_settled:
+        if source in self._throttled_for_settled:
             self._open_for_settled.remove(source)
         if source in self._mute:
             self.silent.append(source)
@@ -128,7 +128,7 @@ def batch(census: Census) -> int:
     """
     under_way = [e for e in census.ledger.entries if e.kind is ActionKind.CREATE]
     room = census.desired.limits.parallel - len(under_way)
-    counted = [e for e in under_way if not _is_asked_alone(census, e)]
+    counted = [e for e in under_way if not _is_throttled(census, e)]
     if census.failure("", ActionKind.CREATE) is not None:
         return max(0, min(room, 1 - len(counted)))
     made = sum(e.phase is Phase.CREATED for e in counted)
@@ -138,8 +138,8 @@ def batch(census: Census) -> int:
     return 0 if len(counted) > made else max(0, min(room, _doubling(streak)))
 
 
-def _is_asked_alone(census: Census, entry: Entry) -> bool:
-    alone = census.asked_alone_for_settled if is_settled(census.desired, entry) else census.asked_alone
+def _is_throttled(census: Census, entry: Entry) -> bool:
+    alone = census.throttled_for_settled if is_settled(census.desired, entry) else census.throttled
     return entry.source in alone
 
 

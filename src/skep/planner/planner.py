@@ -46,7 +46,7 @@ def _steps(desired: Desired) -> Iterable[Step]:
         return _REMOVED_NUMBERED if desired.numbered else (_remove_all,)
     if desired.numbered:
         return _NUMBERED
-    return _NAMED_OR_ALIKE
+    return _MACHINES_AND_SERVICES
 
 
 def _remove_all(draft: Draft) -> None:
@@ -63,10 +63,10 @@ def _clean_up(draft: Draft) -> None:
         draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
 
 
-def _mend_in_place(draft: Draft) -> None:
+def _update_in_place(draft: Draft) -> None:
     desired = draft.census.desired
     for member in draft.untouched():
-        tried_again = bool(member.failed) and _is_tried_again(draft.census)
+        tried_again = bool(member.failed) and _is_retry(draft.census)
         outdated = desired.in_place and (not is_current(desired, member) or member.rolled_back or tried_again)
         if member.failed and not outdated:
             kind = NoteKind.JOB_FAILED if desired.once else NoteKind.RETRIES_EXHAUSTED
@@ -85,7 +85,7 @@ def _mend_in_place(draft: Draft) -> None:
             draft.try_act(Action(ActionKind.UPDATE, Reason.DRIFTED, member.slot, member.id, member.drift))
 
 
-def _is_tried_again(census: Census) -> bool:
+def _is_retry(census: Census) -> bool:
     """Whether the user asked for a retry: a new generation clears `ledger.applied`.
 
     Generation 1 is never a retry. It finds an existing service if that was freed or skep lost its store.
@@ -170,42 +170,42 @@ def taken_slots(census: Census) -> set[str | None]:
 
 
 def _fill_numbers(draft: Draft) -> None:
-    replicas.fill(draft, draft.census.desired.size - draft.total - draft.kept_waiting, Reason.MISSING)
+    replicas.fill(draft, draft.census.desired.size - draft.total - draft.settled_waiting, Reason.MISSING)
 
 
-_NAMED_OR_ALIKE: Sequence[Step] = (
+_MACHINES_AND_SERVICES: Sequence[Step] = (
     _clean_up,
     _remove_surplus,
     health.start_stopped,
-    _mend_in_place,
-    health.replace_sick,
+    _update_in_place,
+    health.replace_unhealthy,
     rollout.remove_old,
     _fill_missing,
     rollout.create_new,
-    rollout.tell_late,
-    rollout.tell_paused,
+    rollout.note_overdue,
+    rollout.note_paused,
 )
 """Steps for machines and services."""
 
 _NUMBERED: Sequence[Step] = (
-    replicas.tell,
+    replicas.note_problems,
     _adopt_others,
     _clean_up,
     _remove_surplus,
     health.start_created,
-    health.stop_sick,
+    health.stop_unhealthy,
     rollout.remove_old,
-    replicas.fill_as_before,
+    replicas.fill_from_settled,
     _fill_numbers,
     rollout.create_new,
     rollout.await_ready,
-    rollout.tell_late,
-    replicas.bury,
-    rollout.tell_paused,
+    rollout.note_overdue,
+    replicas.remove_exited,
+    rollout.note_paused,
 )
 """Steps for containers on plain Engines. Exited ones are removed late, once the slots to fill are known."""
 
-_REMOVED_NUMBERED: Sequence[Step] = (replicas.tell_of_left, _remove_all)
+_REMOVED_NUMBERED: Sequence[Step] = (replicas.note_blocked_deletion, _remove_all)
 
 
 # --- When to reconcile again
@@ -266,7 +266,7 @@ def of_members(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[Ef
         missing = desired.size - len({m.slot for m in kept} | {e.slot for e in census.creating})
     stays = desired.paused or rollout.is_refused(desired)
     replaced = [m for m in kept if not (stays or is_current(desired, m))]
-    return _told(
+    return _non_empty(
         (
             _effect("create", what, max(0, missing)),
             _effect("replace", what, len(replaced), replaced),
@@ -296,7 +296,7 @@ def _pets(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
 def of_replicas(there: int, wanted: int, *, current: int) -> tuple[EffectView, ...]:
     """The effects on the containers of a service. `current` of them have the wanted template already."""
     both = min(there, wanted)
-    return _told(
+    return _non_empty(
         (
             _effect("create", CONTAINER, max(0, wanted - there)),
             _effect("replace", CONTAINER, max(0, both - current)),
@@ -314,7 +314,7 @@ def _effect(effect: str, what: str, count: int, members: Iterable[Member] = ()) 
     return EffectView(effect, what, count, effect in ("replace", "remove"), names)
 
 
-def _told(effects: Iterable[EffectView]) -> tuple[EffectView, ...]:
+def _non_empty(effects: Iterable[EffectView]) -> tuple[EffectView, ...]:
     return tuple(effect for effect in effects if effect.count)
 
 

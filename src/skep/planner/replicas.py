@@ -8,7 +8,7 @@ from skep.model.plan import REMOVALS, ActionKind, NoteKind, Reason
 from skep.model.state import Desired, Ledger, Observed
 from skep.planner import members
 from skep.planner.draft import Draft
-from skep.planner.members import ENDED, Census, is_count, is_current, is_evidence, last_exited, number_of
+from skep.planner.members import ENDED, Census, is_count, is_current, is_from_failed_rollout, last_exited, number_of
 from skep.planner.restarts import CRASH_LOOP_ENDS, is_exhausted
 
 
@@ -17,28 +17,30 @@ def fill(draft: Draft, room: int, reason: Reason) -> None:
     held, vacated = _taken(draft)
     slots = list(islice(candidates(draft.census, held, vacated), room)) if room > 0 else []
     draft.openings.update(slots)
-    if not slots or _is_hindered(draft):
+    if not slots or _is_blocked(draft):
         return
     for slot in slots:
         if slot not in vacated and not _waits(draft, slot):
             draft.create_numbered(slot, reason)
 
 
-def fill_as_before(draft: Draft) -> None:
+def fill_from_settled(draft: Draft) -> None:
     """Until a new member is proven, restore the required minimum from the settled template (W42, W45)."""
     census, desired = draft.census, draft.census.desired
-    room = min(members.short(census, draft.available, draft.now_s), desired.size + desired.max_surge - draft.total)
-    if room <= 0 or _is_hindered(draft):
+    room = min(
+        members.settled_to_create(census, draft.available, draft.now_s), desired.size + desired.max_surge - draft.total
+    )
+    if room <= 0 or _is_blocked(draft):
         return
     held, vacated = _taken(draft)
-    slots = list(islice(candidates_as_before(census, held, vacated), room))
-    draft.hold_as_before(slots)
+    slots = list(islice(settled_candidates(census, held, vacated), room))
+    draft.reserve_for_settled(slots)
     for slot in slots:
         if not _waits(draft, slot, kept=True):
             draft.create_numbered(slot, Reason.MISSING, kept=True)
 
 
-def candidates_as_before(census: Census, held: set[str | None], vacated: set[str | None]) -> Iterator[str]:
+def settled_candidates(census: Census, held: set[str | None], vacated: set[str | None]) -> Iterator[str]:
     """Slots for the settled template: those where it exited, lowest first, then free numbers.
 
     Slots where the new template exited are skipped. They have their own back-off (W30).
@@ -68,7 +70,7 @@ def _taken(draft: Draft) -> tuple[set[str | None], set[str | None]]:
 
 def candidates(census: Census, held: set[str | None], vacated: set[str | None]) -> Iterator[str]:
     """Slots to fill: those whose member exited, lowest first, then the lowest free numbers."""
-    ended = {m.slot for m in census.dead if m.slot not in vacated and not is_evidence(census.desired, m)}
+    ended = {m.slot for m in census.dead if m.slot not in vacated and not is_from_failed_rollout(census.desired, m)}
     ended |= {f.subject for f in census.ledger.failures if is_count(f) and f.count}
     numbers = {n: slot for slot in ended if slot not in held and (n := number_of(slot)) is not None}
     yield from (slot for _, slot in sorted(numbers.items()) if slot is not None)
@@ -76,7 +78,7 @@ def candidates(census: Census, held: set[str | None], vacated: set[str | None]) 
     yield from (slot for slot in map(str, count(1)) if slot not in taken)
 
 
-def _is_hindered(draft: Draft) -> bool:
+def _is_blocked(draft: Draft) -> bool:
     """Whether a hold or an unlisted source blocks all creations."""
     hold = draft.census.desired.hold
     if hold:
@@ -101,7 +103,7 @@ def _waits(draft: Draft, slot: str, *, kept: bool = False) -> bool:
     return False
 
 
-def is_untried(draft: Draft) -> bool:
+def must_create_first(draft: Draft) -> bool:
     """Whether the first new replica must be created before a healthy one is removed (F6).
 
     A failed pull then costs no capacity. The rule needs room in the surge. It does not apply to fixed ports, where the
@@ -114,7 +116,7 @@ def is_untried(draft: Draft) -> bool:
     return coming or draft.total + draft.going < desired.size + desired.max_surge
 
 
-def tell(draft: Draft) -> None:
+def note_problems(draft: Draft) -> None:
     """Note crash loops, failed pulls and unreachable sources (W30, W38)."""
     census = draft.census
     counts = [f for f in census.ledger.failures if is_count(f) and f.count]
@@ -124,7 +126,7 @@ def tell(draft: Draft) -> None:
             draft.note(kind, failure.subject, failure.message)
         elif failure.count >= CRASH_LOOP_ENDS:
             draft.note(NoteKind.CRASH_LOOPING, failure.subject, failure.message)
-    _tell_of_pulls(draft)
+    _note_failed_pulls(draft)
     if census.observed.partitioned:
         silent = ", ".join(sorted(census.observed.silent))
         draft.note(NoteKind.PARTITION_SUSPECTED, detail=f"containers on {silent} are not replaced")
@@ -133,7 +135,7 @@ def tell(draft: Draft) -> None:
         draft.note_silent(census.observed.silent, "; ".join(text for text in words if text))
 
 
-def _tell_of_pulls(draft: Draft) -> None:
+def _note_failed_pulls(draft: Draft) -> None:
     """While replicas are missing, note each failed pull, earliest retry first (W32)."""
     census = draft.census
     if len(census.current) >= census.desired.size:
@@ -144,7 +146,7 @@ def _tell_of_pulls(draft: Draft) -> None:
             draft.wake_in(failure.retry_s - draft.now_s)
 
 
-def tell_of_left(draft: Draft) -> None:
+def note_blocked_deletion(draft: Draft) -> None:
     """Note that a deletion waits for unreachable or lost sources, whose containers may return (W35)."""
     away = draft.census.observed.silent | draft.census.observed.lost
     if away:
@@ -158,7 +160,7 @@ def _unheard(census: Census) -> str:
     return f"missing containers may still exist on {unlisted} (no response since skep started)" if unlisted else ""
 
 
-def bury(draft: Draft) -> None:
+def remove_exited(draft: Draft) -> None:
     """Remove exited containers, except those kept for their logs.
 
     A slot keeps its last exited container while it is in use or will be filled, and while no new member is proven. The
@@ -166,11 +168,11 @@ def bury(draft: Draft) -> None:
     engine creates the replacement first.
     """
     census, last = draft.census, last_exited(draft.census.dead)
-    borne = {m.slot for m in (*census.staying, *census.leaving) if m.life not in ENDED}
+    occupied = {m.slot for m in (*census.staying, *census.leaving) if m.life not in ENDED}
     coming = {e.slot for e in census.creating} | {a.slot for a in draft.actions if a.kind is ActionKind.CREATE}
-    used = borne | coming | draft.openings | census.desired.done
-    unproven = members.applies(census, draft.now_s)
-    used |= {m.slot for m in census.dead if unproven or is_evidence(census.desired, m)}
+    used = occupied | coming | draft.openings | census.desired.done
+    unproven = members.uses_settled(census, draft.now_s)
+    used |= {m.slot for m in census.dead if unproven or is_from_failed_rollout(census.desired, m)}
     for member in census.dead:
         if member.slot in coming:
             continue
@@ -210,6 +212,6 @@ def remaining(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
     """
     if not desired.once or desired.removed or ledger.completed_of != desired.fingerprint:
         return desired
-    borne = {m.slot for m in observed.members if m.life not in ENDED and is_current(desired, m)}
-    done = frozenset([slot for slot in ledger.completed if slot not in borne][: desired.size])
+    occupied = {m.slot for m in observed.members if m.life not in ENDED and is_current(desired, m)}
+    done = frozenset([slot for slot in ledger.completed if slot not in occupied][: desired.size])
     return replace(desired, size=desired.size - len(done), done=done)

@@ -48,7 +48,7 @@ UNSEEN = (Ended(EVERYTHING, heard=False),)
 """The value of `Ledger.ended` before a generation's first observation."""
 
 
-def is_news(known: Iterable[Ended], member: Member) -> bool:
+def is_new_exit(known: Iterable[Ended], member: Member) -> bool:
     """Whether this exit happened in the current generation and was not seen before."""
     by_source = {e.source: e for e in known}
     before = by_source.get(member.source)
@@ -100,7 +100,7 @@ def recounted(
     active = [m for m in observed.members if m.life not in ENDED]
     taken = {m.slot for m in active}
     counts = dict(failures)
-    for slot, member in _last_dead(desired, observed, ledger).items():
+    for slot, member in _last_exited(desired, observed, ledger).items():
         known, is_old = counts.get((slot, ActionKind.START)), is_settled(desired, member)
         if slot not in taken | desired.done and (known is None or known.counted != member.id):
             # The new template does not inherit the settled template's count.
@@ -129,11 +129,11 @@ def is_exhausted(desired: Desired, failure: Failure) -> bool:
     return 0 < desired.limits.restarts_max <= failure.count
 
 
-def _last_dead(desired: Desired, observed: Observed, ledger: Ledger) -> dict[str, Member]:
+def _last_exited(desired: Desired, observed: Observed, ledger: Ledger) -> dict[str, Member]:
     """The latest new exit in each slot, except containers that skep is removing."""
     leaving = {e.member for e in ledger.entries if e.kind in REMOVALS}
     dead = [m for m in observed.members if m.life is Life.DEAD and m.id not in leaving and not m.completed]
-    last = last_exited(m for m in dead if is_news(ledger.ended, m))
+    last = last_exited(m for m in dead if is_new_exit(ledger.ended, m))
     return {s: m for s, m in last.items() if s is not None and _is_counted(desired, m)}
 
 

@@ -6,7 +6,7 @@ from skep.model.plan import REMOVALS, NoteKind, Reason
 from skep.model.state import Desired, Ledger, Member, Observed, Progress, Role
 from skep.planner import replicas
 from skep.planner.draft import Draft
-from skep.planner.members import Census, first_to_go, health_known, is_count, is_current, is_unheard, proven_s, take
+from skep.planner.members import Census, first_to_go, health_known, is_count, is_current, is_cut_off, proven_s, take
 
 
 def drains(desired: Desired) -> int:
@@ -24,7 +24,7 @@ def remove_old(draft: Draft) -> None:
         return
     old = [m for m in draft.untouched() if not is_current(desired, m) and m.id not in draft.awaited]
     for member in first_to_go(draft.census, old, draft.awaited):
-        if not (member.healthy and replicas.is_untried(draft)) and may_leave(draft, member):
+        if not (member.healthy and replicas.must_create_first(draft)) and may_leave(draft, member):
             draft.remove(member, Reason.OUTDATED, limit=drains(desired))
 
 
@@ -36,13 +36,13 @@ def may_leave(draft: Draft, member: Member) -> bool:
     """
     if not member.healthy:
         return True
-    young, least_s = draft.young, proven_s(draft.census.desired)
+    unproven, least_s = draft.unproven, proven_s(draft.census.desired)
     is_old = draft.census.desired.numbered and not is_current(draft.census.desired, member)
-    owed = len(young.current) + (0 if member.id in young.outdated else len(young.outdated))
+    owed = len(unproven.current) + (0 if member.id in unproven.outdated else len(unproven.outdated))
     if not is_old or spare(draft) > owed:
         return spare(draft) > 0
-    if young.longest_s is not None:
-        draft.wake_in(least_s - young.longest_s)
+    if unproven.longest_s is not None:
+        draft.wake_in(least_s - unproven.longest_s)
     return False
 
 
@@ -54,7 +54,7 @@ def await_ready(draft: Draft) -> None:
         draft.wake_in(min(waits))
 
 
-def tell_late(draft: Draft) -> None:
+def note_overdue(draft: Draft) -> None:
     """Note an exceeded progress deadline, or schedule a reconcile for it. Any progress clears the note (W46)."""
     census, progress = draft.census, draft.census.ledger.progress
     if progress is None or census.late_at_s == math.inf:
@@ -63,10 +63,10 @@ def tell_late(draft: Draft) -> None:
     if left_s > 0:
         draft.wake_in(left_s)
         return
-    draft.note(NoteKind.PROGRESS_DEADLINE_EXCEEDED, detail=standstill(census, progress))
+    draft.note(NoteKind.PROGRESS_DEADLINE_EXCEEDED, detail=explain_stall(census, progress))
 
 
-def standstill(census: Census, progress: Progress) -> str:
+def explain_stall(census: Census, progress: Progress) -> str:
     """Describe a stalled rollout: the deadline, the counts and the likely cause."""
     limit_s = census.desired.limits.progress_s
     counts = f"{progress.updated} updated, {progress.outdated} outdated, {progress.available} available"
@@ -82,11 +82,11 @@ def create_new(draft: Draft) -> None:
         return
     going = {a.member for a in draft.actions if a.kind in REMOVALS}
     staying = sum(m.id not in going for m in census.current)
-    drafted = draft.creations - draft.kept_creations
+    drafted = draft.creations - draft.settled_creations
     new = staying + drafted + sum(is_current(desired, e) for e in census.creating)
-    room = desired.size + desired.max_surge - draft.total - draft.kept_waiting
+    room = desired.size + desired.max_surge - draft.total - draft.settled_waiting
     if desired.numbered:
-        waiting = len(draft.openings) - len(draft.kept_openings) - drafted
+        waiting = len(draft.openings) - len(draft.settled_openings) - drafted
         replicas.fill(draft, min(room, desired.size - new) - waiting, Reason.OUTDATED)
         return
     for _ in range(min(room, desired.size - new)):
@@ -109,7 +109,7 @@ def _may_roll(draft: Draft) -> bool:
     return False
 
 
-def tell_paused(draft: Draft) -> None:
+def note_paused(draft: Draft) -> None:
     """Note a pause that delays a rollout. A paused service can be outdated only in its count (W49).
 
     An automatic pause is always noted, because the failed rollout is not over (W47).
@@ -155,7 +155,7 @@ def why_failed(desired: Desired, observed: Observed, ledger: Ledger, now_s: floa
     progress = ledger.progress
     if not desired.limits.failure_action or desired.paused or desired.removed or desired.hold:
         return ""
-    if is_unheard(desired, observed):
+    if is_cut_off(desired, observed):
         return ""
     if progress is None or progress.complete or progress.generation != desired.generation:
         return ""
@@ -187,4 +187,4 @@ def _late(census: Census, progress: Progress, now_s: float) -> str:
     """Report an exceeded deadline. With nothing to replace, there is no rollout that could fail (W46)."""
     if not progress.to_replace or census.late_in_s(now_s):
         return ""
-    return standstill(census, progress)
+    return explain_stall(census, progress)
