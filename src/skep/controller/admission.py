@@ -1,4 +1,8 @@
-"""What is refused before a spec is stored."""
+"""Admission checks, run before a spec is stored.
+
+`Validator` reports everything that plugins or Docker would reject, with file, line and path. `Harm` rejects valid specs
+that would break a running Swarm or orphan machines.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -20,17 +24,20 @@ from skep.specs.canonical import to_json
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, is_unknown, spec_of
 
-# --- Which Swarms there are, and which of them machines have joined: told by the tag that their flavor gave them.
+# --- Swarm membership
 
 SWARM_TAG = "swarm-id"
-"""The ID of the Swarm that a machine was made for (infrakit-compat.md 4.1); who founds one has none."""
+"""Tag with the ID of the Swarm that a machine joins. The first manager has none (infrakit-compat.md 4.1)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Homes:
-    """`ids`: the Swarm of each cluster by the cluster's name, empty where none is formed. `unheard`: clusters of the
-    settings that have not answered yet. `before`, `after`: the cluster of the group's workers under the spec of before
-    and under the new one; empty where they join none of these, or it can't be told."""
+    """The known Swarms, and a worker group's cluster before and after a change.
+
+    ids: Swarm ID by cluster name; empty if the Swarm is not formed.
+    unheard: static clusters that have not responded yet.
+    before, after: empty if the group joins none of these clusters, or its cluster is unknown.
+    """
 
     ids: Mapping[str, str]
     unheard: Sequence[str]
@@ -38,33 +45,32 @@ class Homes:
     after: str
 
     def left(self, machines: Sequence[InstanceDescription]) -> frozenset[str]:
-        """The Swarms that some of these machines have joined and that are not the one that they shall be in."""
+        """Return the IDs of the Swarms that these machines would have to leave."""
         joined = {machine.tags.get(SWARM_TAG, "") for machine in machines}
         return frozenset(joined - {"", self.ids.get(self.after, "")})
 
     def unsure(self, machines: Sequence[InstanceDescription]) -> bool:
-        """Whether no tag tells of some of them what they joined."""
+        """Whether any of the machines lacks the Swarm tag."""
         return any(SWARM_TAG not in machine.tags for machine in machines)
 
     def names(self, swarms: frozenset[str]) -> Sequence[str]:
-        """The clusters that these Swarms are of; those that are gone have none."""
+        """Return the cluster names of those Swarms that still exist."""
         return sorted(name for name, id in self.ids.items() if id in swarms)
 
     @property
     def leaves(self) -> str:
-        """The cluster of workers that are not listed, or bear no tag that tells, where they shall be in another one."""
+        """The cluster that the group leaves according to its specs. Used for unlisted and untagged machines."""
         id = self.ids.get(self.before, "")
         return self.before if id and id != self.ids.get(self.after, "") else ""
 
 
 class Finder:
-    """Asks those clusters of the settings that are due."""
+    """Looks up the Swarm ID of every cluster, probing static clusters if due."""
 
     def __init__(self, catalog: Catalog, topology: Topology, clusters: ClusterBook, static: EngineBook) -> None:
         self._catalog, self._topology, self._clusters, self._static = catalog, topology, clusters, static
 
     async def homes(self, old: GroupSpec, new: GroupSpec) -> Homes:
-        """For a group that has one spec and is to have another."""
         documents = await self._catalog.list()
         names = self._topology.names(documents)
         ids = dict(zip(names, await asyncio.gather(*(self._id(name) for name in names)), strict=True))
@@ -84,15 +90,15 @@ class Finder:
             return None if is_unheard else ""
 
 
-# --- What a group was before a spec of its name comes in, and which machines of it there are.
+# --- Existing machines
 
 ReadRecord = Callable[[Key], Awaitable[Record]]
-"""What is on the books of a key; UnavailableError before the controllers run."""
+"""Reads a key's record. Raises UnavailableError during startup."""
 
 
 @dataclass(frozen=True, slots=True)
 class Before:
-    """`freed`: it is not looked after, and a spec of its name takes back the machines that there are."""
+    """A group's previous spec. If the group was `freed`, a new spec takes its machines back."""
 
     document: SpecDocument
     spec: GroupSpec
@@ -101,8 +107,7 @@ class Before:
 
 @dataclass(frozen=True, slots=True)
 class Present:
-    """`making`: some are on their way and need not be listed yet. `silent`: why nobody knows what there is, in the
-    words of who was asked; empty where it is known."""
+    """A group's machines. `making`: some are being created and may be unlisted. `silent`: the listing's error."""
 
     listed: Sequence[InstanceDescription] = ()
     making: bool = False
@@ -110,18 +115,18 @@ class Present:
 
     @property
     def any(self) -> bool:
-        """Whether there are some, or may be."""
+        """Whether any machines may exist."""
         return bool(self.listed or self.making or self.silent)
 
 
 class Lookout:
-    """Asks the plugin that a group had, whichever the new spec names."""
+    """Finds a group's previous spec, and lists its machines through that spec's plugin."""
 
     def __init__(self, catalog: Catalog, plugins: Plugins, record: ReadRecord) -> None:
         self._catalog, self._plugins, self._record = catalog, plugins, record
 
     async def before(self, key: Key) -> Before | None:
-        """None where there was no group of this name, or nothing of it is left."""
+        """Return the previous spec, or None if no usable one is stored."""
         document = await self._catalog.get(key)
         freed = document is None
         document = document or await self._catalog.before(key)
@@ -131,7 +136,7 @@ class Lookout:
         return Before(document, spec, freed) if document is not None and isinstance(spec, GroupSpec) else None
 
     async def present(self, before: Before) -> Present:
-        """Who frees a group lets go of what is on its way, too."""
+        """List the machines. Pending creations of a freed group are ignored."""
         making = not before.freed and await self._is_making(before.spec.key)
         try:
             plugin = self._plugins.instance(before.spec.instance.plugin)
@@ -144,17 +149,17 @@ class Lookout:
         return any(entry.kind is ActionKind.CREATE for entry in entries)
 
 
-# --- Machines that nobody would look after any more under another spec of their group: that spec is refused.
+# --- Orphaned machines
 
 
 class LeftBehind:
-    """Asks for machines only where the plugin, or what its flavor says of a Swarm, is another than before."""
+    """Rejects specs that would orphan machines. Lists machines only if the plugin or Swarm membership changes."""
 
     def __init__(self, lookout: Lookout, finder: Finder, topology: Topology, plugins: Plugins) -> None:
         self._lookout, self._finder, self._topology, self._plugins = lookout, finder, topology, plugins
 
     async def refusals(self, spec: GroupSpec, before: Before) -> list[str]:
-        """What forbids that `spec` takes the place of what was there before."""
+        """Return the reasons why `spec` must not replace the previous spec."""
         is_moved, leaves = self._is_moved(spec, before.spec), self._leaves(spec, before.spec)
         if is_moved:
             return _paused(before) or _unknown_to(spec, before, await self._lookout.present(before))
@@ -168,8 +173,7 @@ class LeftBehind:
         return _undrained(before, present, homes, self._hosted(before.spec)) if present.any else []
 
     def _leaves(self, spec: GroupSpec, old: GroupSpec) -> bool:
-        """Whether workers may have to leave their Swarm. What joins none has nothing to leave; of managers is told
-        elsewhere."""
+        """Whether workers may have to leave their Swarm. Managers are checked separately."""
         membership = self._topology.membership(old)
         if membership is None or membership.role is not Role.WORKER:
             return False
@@ -180,7 +184,7 @@ class LeftBehind:
         return membership is not None and membership.elsewhere
 
     def _is_moved(self, spec: GroupSpec, old: GroupSpec) -> bool:
-        """Names may be written with or without their prefix."""
+        """Whether the instance plugin changes. Plugin names may be written with or without their prefix."""
         if spec.instance.plugin == old.instance.plugin:
             return False
         try:
@@ -190,7 +194,7 @@ class LeftBehind:
 
 
 def _paused(before: Before) -> list[str]:
-    """While it is paused, machines are made of an older spec, also after the last one has gone."""
+    """Reject moving a paused group, even an empty one: it still creates machines from an older spec."""
     pause = before.document.paused
     if pause is None or pause.automatic or before.document.removed:
         return []
@@ -199,7 +203,7 @@ def _paused(before: Before) -> list[str]:
 
 
 def _unknown_to(spec: GroupSpec, before: Before, present: Present) -> list[str]:
-    """Only their own plugin knows the machines. Where it can't be asked, who has freed them has let go of them."""
+    """Reject a plugin change while the old plugin may have machines. A freed group passes if listing fails."""
     group, old, new = spec.id, before.spec.instance.plugin, spec.instance.plugin
     if present.silent and not before.freed:
         return [
@@ -216,9 +220,10 @@ def _unknown_to(spec: GroupSpec, before: Before, present: Present) -> list[str]:
 
 
 def _undrained(before: Before, present: Present, homes: Homes, hosted: bool) -> list[str]:
-    """Under the new spec workers would count as those that have joined nothing, and go first: undrained, and with their
-    nodes left behind. Of a cluster that is gone they can't be drained anyway. `hosted`: they are on a Swarm that is no
-    cluster of ours."""
+    """Reject moving workers to another Swarm: they would count as not joined, and be destroyed without a drain.
+
+    Allowed if their cluster is gone, since no drain is possible. `hosted`: their Swarm is not one of skep's clusters.
+    """
     left = homes.left(present.listed)
     names = homes.names(left)
     if names:
@@ -238,7 +243,7 @@ def _undrained(before: Before, present: Present, homes: Homes, hosted: bool) -> 
 
 
 def way_out(before: Before) -> str:
-    """How the machines are let go in good order first."""
+    """Advise how to remove the old machines safely."""
     if before.freed:
         return "Apply the spec that the group had before it was freed and delete it"
     if before.document.removed:
@@ -246,7 +251,7 @@ def way_out(before: Before) -> str:
     return "Delete the group first" if before.spec.allocation.logical_ids else "Scale the group to 0 or delete it first"
 
 
-# --- What is well-formed and would do harm to what is there: it is refused before anything of it is stored.
+# --- Swarm safety
 
 _OTHER_NAME = "Give the group another ID, or rename the cluster in the settings"
 
@@ -254,17 +259,17 @@ _ROLL_OF_ONE = (
     "this spec would replace its machine, which would destroy the Swarm. Keep the current properties, or scale to 3 "
     "logical IDs before you change them"
 )
-"""semantics.md N4, N7."""
+"""The only manager cannot be replaced (N4, N7)."""
 
 _ROLL_TO_ONE = (
     "this spec would replace its machine, which would destroy the Swarm. Keep the current properties, or change them "
     "first and scale down afterwards (3 managers need Updating.MaxUnavailable: 1)"
 )
-"""Most of the managers would be gone before anybody is told that the last one stays as it is."""
+"""Rejected up front. Otherwise the other managers would be removed before the rollout is refused."""
 
 
 class Harm:
-    """Asked by all that stores a spec that may differ from the one before: apply, commit, rollback and their plans."""
+    """Rejects specs that would break a Swarm or orphan machines. Used by apply, commit, rollback and plan."""
 
     def __init__(
         self,
@@ -275,14 +280,13 @@ class Harm:
         static: EngineBook,
         record: ReadRecord,
     ) -> None:
-        """`static` are the clusters of the settings."""
         self._topology, self._static = topology, static
         self._lookout = Lookout(catalog, plugins, record)
         finder = Finder(catalog, topology, clusters, static)
         self._left_behind = LeftBehind(self._lookout, finder, topology, plugins)
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
-        """RefusedError with all that forbids any of them, a line for each."""
+        """Raise RefusedError with one line for each reason."""
         refusals = []
         for spec in specs:
             if isinstance(spec, GroupSpec):
@@ -300,7 +304,7 @@ class Harm:
         return refusals
 
     def _name_taken(self, spec: GroupSpec) -> list[str]:
-        """A Swarm of the settings is not ours to found, nor to be given managers."""
+        """Reject managers for a static cluster: skep neither initialises it nor adds managers to it."""
         membership = self._topology.membership(spec)
         cluster = (membership.cluster or spec.id) if membership and membership.role is Role.MANAGER else ""
         if not self._static.has(cluster):
@@ -308,7 +312,7 @@ class Harm:
         return [f"group {spec.id} would form cluster {cluster}, which the settings already define. {_OTHER_NAME}"]
 
     async def _of_managers(self, spec: GroupSpec, before: Before) -> list[str]:
-        """Those that were freed are managers as long as their machines are there."""
+        """Check a change to a manager group. A freed group is protected while its machines exist."""
         if before.document.removed and not before.freed:
             return [_half_gone(spec)]
         refusals = (
@@ -319,8 +323,7 @@ class Harm:
         return refusals if (await self._lookout.present(before)).any else []
 
     def _of_kind(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
-        """Under another cluster's name they would count as those of a Swarm that is still to be formed, and be replaced
-        all at once."""
+        """Reject a change of role or cluster. In an unformed cluster, all managers would be replaced at once."""
         founded, wanted = self._topology.membership(old), self._topology.membership(spec)
         if founded is None or wanted is None or wanted.role is not Role.MANAGER:
             return [f"group {spec.id} holds the managers of a Swarm: its flavor can't be changed to another kind"]
@@ -333,7 +336,7 @@ class Harm:
         ]
 
     def _of_ids(self, spec: GroupSpec, old: GroupSpec) -> list[str]:
-        """The one manager that is to be left has to be there already: a Swarm can't be handed over from the last."""
+        """Reject removing the only manager, or scaling down to one manager that does not exist yet."""
         before, after = old.allocation.logical_ids, spec.allocation.logical_ids
         if len(before) == 1 and before[0] not in after:
             return [f"group {spec.id} has one manager, {before[0]}: removing it would destroy the Swarm"]
@@ -345,7 +348,7 @@ class Harm:
         return []
 
     async def _of_roll(self, spec: GroupSpec, before: Before) -> list[str]:
-        """The one manager that there is, or that is to be left, can't be replaced."""
+        """Reject replacing the machine of the only manager, or of the only one that would remain."""
         if before.spec.allocation.count == 1:
             is_other = self._topology.needs_new_machines(before.spec, spec)
             told = f"group {spec.id} has one manager, and {_ROLL_OF_ONE}"
@@ -355,8 +358,7 @@ class Harm:
         return [told] if is_other and not await self._is_made(spec, before) else []
 
     async def _is_made(self, spec: GroupSpec, before: Before) -> bool:
-        """Whether the machine that stays is of this spec, whatever was asked for meanwhile. Of one that is not listed
-        nothing but the last spec is known."""
+        """Whether the remaining machine already matches `spec`. If it is not listed, compare the specs instead."""
         kept = set(before.spec.allocation.logical_ids) & set(spec.allocation.logical_ids)
         listed = (await self._lookout.present(before)).listed
         staying = [machine for machine in listed if not kept or machine.logical_id in kept]
@@ -366,22 +368,21 @@ class Harm:
 
 
 def _half_gone(spec: GroupSpec) -> str:
-    """Managers whose cluster is removed leave without ceremony (N16): those that are left may be no majority."""
+    """Managers of a deleted cluster are removed without regard to quorum, so it may already be lost (N16)."""
     return f"group {spec.id} and its Swarm are being deleted. Apply the spec again when the deletion is complete"
 
 
-# --- Of what kind the cluster is that a workload is sent to: told before anything of it is stored.
+# --- Validation
 
 
 class Destinations:
-    """Looks at the specs that are there and at those that are sent with it."""
+    """Finds the kind of each workload's cluster, from the stored specs and those being applied."""
 
     def __init__(self, catalog: Catalog, topology: Topology, static: EngineBook) -> None:
-        """`static` are the clusters of the settings."""
         self._catalog, self._topology, self._static = catalog, topology, static
 
     async def kinds(self, specs: Sequence[Spec]) -> Mapping[Key, ClusterKind]:
-        """Of the workloads among `specs`; UNKNOWN while it can't be told where one will be, or what that is."""
+        """Return the cluster kind of each workload in `specs`, or UNKNOWN if it cannot be determined yet."""
         if all(spec.key.kind is Kind.GROUP for spec in specs):
             return {}
         groups = {d.key: d for d in await self._catalog.list(Kind.GROUP)}
@@ -398,19 +399,15 @@ class Destinations:
         return (await self._static.sight(cluster)).kind if known is ClusterKind.UNKNOWN else known
 
 
-# --- What plugins and clusters would refuse of a spec, before it is accepted: every fault at once, with file, line and
-# path.
-
-
 class Validator:
-    """Asks the plugins that the specs name, and knows what Docker refuses."""
+    """Validates groups with their plugins, and workloads against Docker's limits."""
 
     def __init__(self, plugins: Plugins, destinations: Destinations | None = None) -> None:
-        """Without `destinations`, only what every cluster refuses is."""
+        """Without `destinations`, only the limits common to all cluster kinds are checked."""
         self._plugins, self._destinations = plugins, destinations
 
     async def check(self, parsed: Sequence[ParsedSpec], before: Sequence[Fault] = ()) -> None:
-        """InvalidError with the faults of all specs, after those found `before`; a plugin that is not there is one."""
+        """Raise InvalidError with the faults in `before` and those of all specs. A missing plugin is a fault."""
         faults: list[Fault] = []
         kinds = await self._destinations.kinds([one.spec for one in parsed]) if self._destinations else {}
         for one in parsed:
@@ -419,13 +416,13 @@ class Validator:
             else:
                 refused = faults_on(kinds.get(one.spec.key, ClusterKind.UNKNOWN), one.spec)
                 faults += [self._placed(one, fault) for fault in refused]
-            # Large properties take a plugin a while: others get their turn between specs.
+            # Large properties are slow to validate, so yield between specs.
             await asyncio.sleep(0)
         if before or faults:
             raise InvalidError([*before, *faults])
 
     async def _group(self, parsed: ParsedSpec, spec: GroupSpec) -> list[Fault]:
-        """infrakit-compat.md 1.3: flavor, then instance; both are asked, whatever the first says."""
+        """Validate with the flavor, then with the instance plugin, even if the first fails (infrakit-compat.md 1.3)."""
         return [
             *await self._ask(parsed, "Properties.Flavor", self._flavor(spec)),
             *await self._ask(parsed, "Properties.Instance", self._instance(spec)),
@@ -454,7 +451,7 @@ class Validator:
 
 
 def _below(path: str, fault: Fault) -> Fault:
-    """A plugin's fault in its own properties, or, with a path from the group on, in the group's (`Allocation`)."""
+    """Make the path of a plugin's fault absolute. `Allocation` is relative to the group, not to the plugin."""
     if fault.path.startswith("Allocation"):
         return Fault(fault.message, f"Properties.{fault.path}")
     return Fault(fault.message, ".".join(p for p in (path, "Properties", fault.path) if p))

@@ -1,4 +1,8 @@
-"""Taking over containers that skep did not create."""
+"""Adopts containers that have a workload's name but were not created by skep (W21).
+
+For example, the state manager of 2015 set only the label `swarm.cluster.state`. Container labels are immutable, so
+adoptions are kept in the store for as long as the workload or its freed spec (W20).
+"""
 
 import asyncio
 from collections import Counter
@@ -20,17 +24,20 @@ from skep.planner.service_spec import STATE_LABEL
 from skep.ports import Engine, Store
 from skep.store.documents import SpecDocument, adopted_path, decode, encode, spec_path
 
-# --- Containers that bear a workload's name and are nobody's (semantics.md W21), such as those that the state manager
-# of 2015 made: it gave them the label `swarm.cluster.state` alone. Which of them a workload adopts, and why not others.
+# --- Choosing containers
 
 NAMED_MAX = 5
-"""So many are told by name: enough to find them, and a sentence can still be read."""
+"""Maximum containers named in a message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """`slots`: the numbers of those that are adopted, by ID. `refused`: why the others are not; empty where nobody has
-    asked for it. `unsure`: engines that did not say whether theirs match."""
+    """The result of choosing containers to adopt.
+
+    slots: replica numbers of the chosen containers, by ID.
+    refused: why each other container was not chosen; empty unless adoption was requested.
+    unsure: engines whose containers could not be checked.
+    """
 
     slots: Mapping[str, str] = field(default_factory=dict)
     refused: Mapping[str, str] = field(default_factory=dict)
@@ -39,9 +46,10 @@ class Choice:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """What a workload has room for: `room` more, on a source at most `room_on`, None for no limit.
+    """A workload's room for more replicas: `room` in total, and `room_on` per engine (None for no limit).
 
-    `taken` are numbers that are borne or about to be. `coming`: those of containers whose adoption is under way, by ID.
+    taken: replica numbers in use or reserved.
+    coming: replica numbers of adoptions in flight, by container ID.
     """
 
     room: int
@@ -52,8 +60,7 @@ class Place:
 
 @dataclass(frozen=True, slots=True)
 class Adopter:
-    """Asks the engines whether those that are offered to a workload are what it wants. `image`: as the spec calls it.
-    `sources`: the engines on which it may run."""
+    """Checks candidates against a workload's spec, its `image` and its eligible engines (`sources`)."""
 
     spec: WorkloadSpec
     image: str
@@ -61,7 +68,7 @@ class Adopter:
     engine: Callable[[str], Engine]
 
     async def choose(self, place: Place, listing: Listing, unowned: Iterable[Found], hold: str) -> Choice:
-        """A job is run as often as it says, by nobody else. `hold`: why nothing is done for the workload now."""
+        """Choose the containers to adopt. Jobs and workloads on `hold` adopt none."""
         offered = [f for f in unowned if container_spec.life_of(f.container) is not Life.DEAD]
         if not offered:
             return Choice()
@@ -74,7 +81,7 @@ class Adopter:
         return replace(choose(place, offered, {id: why for id, why in mismatches.items() if why}), unsure=unsure)
 
     async def check(self, source: str, id: str) -> None:
-        """One that was chosen, as it is now. RejectedError: it can't be adopted; NotReadyError: nobody tells."""
+        """Check a chosen container again. Raises RejectedError on a mismatch, and NotReadyError if inspecting fails."""
         found, image = await self.engine(source).container(id), await self._image(source)
         if found is None or image is None:
             raise NotReadyError(f"container {id[:12]} can't be adopted: inspecting it on {source} failed")
@@ -89,7 +96,7 @@ class Adopter:
         return mismatch(self.spec, found.container, images[found.source] or "")
 
     async def _images(self, sources: Iterable[str]) -> Mapping[str, str | None]:
-        """What each engine has under the image's name; None where it did not say."""
+        """Return the image's ID on each engine: "" if missing, None if the engine did not respond."""
         asked = tuple(sources)
         return dict(zip(asked, await asyncio.gather(*map(self._image, asked)), strict=True))
 
@@ -103,14 +110,14 @@ class Adopter:
 
 
 def _unheard(listing: Listing) -> str:
-    """Else more could be adopted than are missing, and those that are too many would be removed."""
+    """Wait for unlisted engines. Otherwise, skep could adopt too many containers and then remove them."""
     return f"waiting for the container list of {', '.join(sorted(listing.unlisted))}" if listing.unlisted else ""
 
 
 def place_of(
     desired: Desired, members: Sequence[Member], entries: Sequence[Entry], adopted: Mapping[str, Adopted]
 ) -> Place:
-    """`members`: all that the workload has, those that ended included; `entries`: what is under way."""
+    """Compute the room for adoptions from all members, including exited ones, and the actions in flight."""
     seen = {m.request for m in members if m.request}
     making = [e for e in entries if e.kind is ActionKind.CREATE and e.request not in seen]
     alive = [m for m in members if m.life not in ENDED]
@@ -124,7 +131,7 @@ def place_of(
 
 
 def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]) -> Choice:
-    """Whom to adopt; `mismatches`: why some can't be, by ID. One whose adoption is under way stays with its number."""
+    """Assign replica numbers to containers not in `mismatches`. An adoption in flight keeps its number."""
     offered = sorted(unowned, key=_order)
     slots = {f.container.id: place.coming[f.container.id] for f in offered if f.container.id in place.coming}
     refused: dict[str, str] = {}
@@ -144,9 +151,9 @@ def choose(place: Place, unowned: Iterable[Found], mismatches: Mapping[str, str]
 
 
 def mismatch(spec: WorkloadSpec, container: Container, image_id: str) -> str:
-    """Why it is not what the spec asks for, as far as an engine's listing tells; empty where it may be.
+    """Return how a listed container differs from the spec, or "".
 
-    `image_id`: what the engine has under the name of the spec's image; empty where it has nothing.
+    `image_id` is the ID of the spec's image on that engine, or "" if it is missing.
     """
     if container.state != "running":
         return "does not run"
@@ -156,17 +163,14 @@ def mismatch(spec: WorkloadSpec, container: Container, image_id: str) -> str:
 
 
 def _publishes(wanted: Iterable[Port], container: Container) -> bool:
-    """All that is asked for and nothing else; where Docker was to choose a port, any."""
+    """Whether the container publishes exactly the wanted ports. An unspecified host port matches any."""
     there = {(target, protocol) for _, target, protocol in container.ports}
     fixed = {(p.published, p.target, p.protocol) for p in wanted if p.published}
     return there == {(p.target, p.protocol) for p in wanted} and fixed <= set(container.ports)
 
 
 def left_alone(workload: str, unowned: Iterable[Found], refused: Mapping[str, str]) -> str:
-    """Which of them are there, and what to do about them; empty where none is. What has ended serves nobody.
-
-    `refused`: why they are not adopted, where that was asked for.
-    """
+    """Describe the unowned containers that have not exited, or return "". `refused` says why adoption failed."""
     there = sorted((f for f in unowned if container_spec.life_of(f.container) is not Life.DEAD), key=_order)
     if not there:
         return ""
@@ -187,24 +191,23 @@ def _order(found: Found) -> tuple[str, str, str]:
     return found.source, found.container.name, found.container.id
 
 
-# --- Which containers without labels of ours are a workload's: labels never change, so that it is kept in the store
-# (semantics.md W20), beside the record and for as long as the workload or its freed spec is remembered.
+# --- Stored adoptions
 
 
 class Adoptions:
-    """Writes are under the leader's term: StaleTermError when another has taken over."""
+    """Stores adoptions under the leader's term. Writes raise StaleTermError after a change of leader."""
 
     def __init__(self, store: Store, term: int | None, keepers: Keepers | None = None) -> None:
-        """`keepers` tells what another skep keeps; without it, all that is of another life may be."""
+        """Without `keepers`, every foreign container is assumed to have a running owner."""
         self._store, self._term, self.keepers = store, term, keepers
         self._turns: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
 
     async def of(self, key: Key) -> Mapping[str, Adopted]:
-        """Those of a workload, by ID."""
+        """Return the workload's adopted containers, by ID."""
         return (await self._read(key))[0]
 
     async def take(self, key: Key, adopted: Adopted) -> None:
-        """Make it the workload's, unless it is already. NotReadyError: the workload is not what it was (W21)."""
+        """Store an adoption. Idempotent. Raises NotReadyError if the workload was deleted or recreated (W21)."""
         turn = self._turns.setdefault(key, asyncio.Lock())
         async with turn:
             await self._require(key, adopted.uid)
@@ -213,7 +216,7 @@ class Adoptions:
                 await self._write(key, (known | {adopted.id: adopted}).values(), version)
 
     async def release(self, key: Key, containers: Collection[str]) -> None:
-        """These are not there any more."""
+        """Forget containers that no longer exist."""
         turn = self._turns.setdefault(key, asyncio.Lock())
         async with turn:
             known, version = await self._read(key)
@@ -221,11 +224,11 @@ class Adoptions:
                 await self._write(key, (a for a in known.values() if a.id not in containers), version)
 
     async def forget(self, key: Key) -> None:
-        """The workload is gone for good."""
+        """Forget all adoptions of a deleted workload."""
         await self._store.delete(adopted_path(key), term=self._term)
 
     async def _require(self, key: Key, uid: str) -> None:
-        """Read anew: the turn that asked for the adoption may have been overtaken."""
+        """Check the stored spec, which may have changed since the adoption was planned."""
         stored = await self._store.get(spec_path(key))
         document = decode(SpecDocument, stored.value) if stored else None
         if document is None or document.removed or document.uid != uid:

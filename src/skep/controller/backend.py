@@ -1,4 +1,4 @@
-"""What the reconciler needs of a level: specs made into what the planner wants, and hands to carry it out."""
+"""The interface between the reconciler and its backends: machine groups and workloads."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -14,12 +14,14 @@ ALONE = Share()
 
 @dataclass(frozen=True, slots=True)
 class Resolved:
-    """A spec as the planner needs it, the record with what was fixed on the way, and an actuator bound to this spec.
+    """A spec translated for the planner, with an actuator bound to that spec.
 
-    An action keeps the actuator it was started with, whatever is accepted meanwhile. `cluster` is empty where the
-    key lives on none, or while it can't be told. `poll_s`: look at least this often, for want of a stream of changes.
-    `refusal`: the hold, where waiting does not end it and somebody has to change something; a dry run shows it too.
-    `share`: of a group of machines, with whom it shares its Swarm.
+    record: includes values pinned while resolving, such as the image digest.
+    actuator: a running action keeps its actuator even if the spec changes.
+    cluster: empty if the object has no cluster, or it is unknown.
+    poll_s: polling interval for plugins without an event stream.
+    refusal: a hold that only the user can clear. Dry runs show it too.
+    share: the other groups of a group's Swarm.
     """
 
     desired: Desired
@@ -32,10 +34,10 @@ class Resolved:
 
 
 class Level(Protocol):
-    """Machines or workloads."""
+    """Translates the specs of one kind into desired state and actuators."""
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
-        """`world` are all documents, this one included. What is not there yet is a hold, not an error."""
+        """Resolve a spec. `world` holds all specs, including this one. A missing dependency is a hold, not an error."""
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
-        """All members of the key are gone; drop what was kept for it. May be asked again."""
+        """Drop the state kept for an object whose deletion is complete. Idempotent."""

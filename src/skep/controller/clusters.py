@@ -1,4 +1,8 @@
-"""Clusters by name, their managers, who lives where."""
+"""Tracks clusters, finds a working manager for each Swarm, and maps objects to their clusters.
+
+A Swarm formed by a manager group has the stored document `cluster/NAME`, which that group's reconciles write. A
+*static* cluster is defined in the settings. It has no document, and its state comes from its engines.
+"""
 
 import asyncio
 from collections import Counter
@@ -18,29 +22,29 @@ from skep.ports import Clock, Engine, Engines, Joins, Plugins, Store, can
 from skep.specs.canonical import to_json
 from skep.store.documents import TEXTS_MAX, SpecDocument, cluster_path, decode, encode, first_spec, spec_of
 
-# --- Clusters: what is known of each Swarm, and the way to a manager of it.
-#
-# The document `cluster/NAME` is written by the turns of its manager group and read by all keys of the cluster. Swarms
-# of the settings have none: what their engines say is all there is.
-
 log = structlog.get_logger()
+
+# --- Clusters and their managers
 
 
 TRUST_S = 35.0
-"""A manager that had a quorum is not asked again for so long, a little more than a resync, unless a call of it fails:
-GET /info runs three programs on the engine's host, and a workload that converges is looked at every second."""
+"""How long a manager's quorum check is cached, unless a call fails.
+
+This is slightly longer than a resync. GET /info runs three programs on the engine's host, and a converging workload is
+reconciled every second.
+"""
 
 INFO_S = 10.0
-"""How long a manager is asked which Swarm it has formed: one without a leader holds the question for 20 s."""
+"""Timeout for reading a manager's Swarm ID. Without a leader, it blocks the request for 20 s."""
 
 HEDGE_S = 0.5
-"""The manager that answered last is asked alone for so long."""
+"""Head start of the last working manager before the others are probed."""
 
 PATIENCE_S = 1.5
-"""How long managers are waited for at first: those that lost their leader hold all questions for up to 20 s."""
+"""Initial timeout for probing managers. Without a leader, they block requests for up to 20 s."""
 
 PATIENCE_MAX_S = 30.0
-"""A busy host may be slow: each time that nobody answered in time, the next may take twice as long, up to this."""
+"""The timeout doubles up to this limit while no manager responds in time, since the host may be busy."""
 
 NO_LEADER = "has no leader"
 
@@ -75,22 +79,25 @@ class ClusterBook:
         self._standing: set[str] = set()
 
     def attach(self, formers: Formers, joined_by: JoinedBy = _nothing) -> None:
-        """`formers` tells the clusters that the manager groups of now form: a group that was just applied counts
-        before it has a document, so that nobody who names no cluster is led to another one meanwhile. `joined_by` tells
-        the cluster that a group's machines have joined: those stay whatever other clusters there come to be."""
+        """Connect the lookups that depend on stored specs and records.
+
+        `formers` returns the clusters of all manager groups, even before they have a document. Otherwise, a spec
+        without a Cluster could default to the wrong one. `joined_by` returns the cluster that a group's machines have
+        joined, which stays the same when clusters are added.
+        """
         self._formers, self._joined_by = formers, joined_by
 
     async def begin(self, term: int) -> None:
-        """From now on documents are written under this term only."""
+        """Load the cluster names, and write under `term` from now on."""
         self._term = term
         self._standing = {decode(ClusterState, s.value).name for s in await self._store.list("cluster/")}
 
     def standing(self) -> frozenset[str]:
-        """Those of the settings, and those with a document, which outlives the freeing of its manager group."""
+        """Return the static clusters and those with a document. Freeing a manager group keeps the document."""
         return frozenset(self._static.names()) | self._standing
 
     async def names(self) -> tuple[str, ...]:
-        """All of them, those of the settings first."""
+        """Return all cluster names, static ones first."""
         others = self._standing | set(await self._formers())
         return tuple(dict.fromkeys((*self._static.names(), *sorted(others))))
 
@@ -131,7 +138,7 @@ class ClusterBook:
         return self._engines.engine(good)
 
     async def _first_good(self, last: str, state: ClusterState) -> tuple[str, str]:
-        """The endpoint of the first manager that says that it has a quorum; or empty, and how it is with each."""
+        """Return the endpoint of the first manager with a quorum, or "" and the status of each manager."""
         limit_s = self._patience_s.get(state.name, PATIENCE_S)
         names = {m.endpoint: m.name for m in state.managers}
         asked: dict[asyncio.Task[str], str] = {}
@@ -156,7 +163,7 @@ class ClusterBook:
         return good, f": {', '.join(told)}" if told else ""
 
     def doubt(self, name: str) -> None:
-        """A call of the manager of this cluster failed: ask all of them before the next."""
+        """Drop the cached manager after a failed call."""
         endpoint, _ = self._last_good.pop(name, ("", 0.0))
         if self._static.has(name):
             for engine in self._static.known(name).engines:
@@ -164,7 +171,7 @@ class ClusterBook:
                     self._static.doubt(name, engine.source, "a call of it failed")
 
     async def _why_not(self, endpoint: str, cluster_id: str) -> str:
-        """Why this manager can't be asked for anything, as the end of a sentence; empty where it can."""
+        """Return why the manager is unusable, as the end of a sentence, or "" if it is usable."""
         try:
             info = await self._engines.engine(endpoint).info()
         except SkepError:
@@ -174,9 +181,9 @@ class ClusterBook:
         return "is in another Swarm" if info.control else NO_LEADER if info.error else "is not a manager"
 
     async def claim_bootstrap(self, name: str, member: str, lapsed: str = "") -> ClusterState:
-        """Name the only member that may init this cluster; the first call wins for good (semantics.md N9).
+        """Choose the only member that may initialise the Swarm. The first claim wins (N9).
 
-        But for `lapsed`: who was named and neither is there nor will be, as the caller has seen, is named no more.
+        The claim of `lapsed` is overridden: the caller has verified that this member does not and will not exist.
         """
 
         def named(state: ClusterState) -> ClusterState:
@@ -186,9 +193,9 @@ class ClusterBook:
         return await self._update(name, named)
 
     async def learn(self, name: str, managers: tuple[ClusterManager, ...]) -> ClusterState:
-        """Write down the managers that machines were seen for, and the cluster's ID once one of them has formed it.
+        """Store the observed managers, and the Swarm's ID once it is formed.
 
-        In the order of their names: listings come in any order, and another order is no change.
+        Managers are sorted by name, so that a reordered listing causes no write.
         """
         in_order = tuple(sorted(managers, key=lambda m: (m.name, m.endpoint)))
         state = await self._update(name, lambda s: replace(s, managers=in_order))
@@ -198,8 +205,10 @@ class ClusterBook:
         return await self._update(name, lambda s: replace(s, id=s.id or cluster_id)) if cluster_id else state
 
     async def _formed_by(self, state: ClusterState) -> str:
-        """The ID that the bootstrapping member's engine reports; empty until it has formed the Swarm. Where no member
-        was chosen, the Swarm was formed before this state began: most managers tell its ID."""
+        """Return the Swarm ID that the bootstrap manager reports, or "" until the Swarm is formed.
+
+        Without a bootstrap manager, the Swarm predates this state, and the most commonly reported ID wins.
+        """
         founders = [m.endpoint for m in state.managers if state.bootstrap in ("", m.name)]
         infos = await asyncio.gather(*map(self._info, founders))
         ids = Counter(info.cluster_id for info in infos if info and info.control)
@@ -213,17 +222,17 @@ class ClusterBook:
             return None
 
     async def are_in_a_swarm(self, managers: Sequence[ClusterManager]) -> bool:
-        """Whether some of them may be: not all say that they are in none."""
+        """Whether any of the managers may be in a Swarm. Unreachable ones may be."""
         infos = await asyncio.gather(*(self._info(m.endpoint) for m in managers if m.endpoint))
         return len(infos) < len(managers) or any(info is None or info.swarm_state != "inactive" for info in infos)
 
     async def tokens_given(self, name: str) -> tuple[Role, ...]:
-        """The roles whose join tokens are to be rotated; none for a Swarm of the settings."""
+        """Return the roles whose join tokens need rotating. A static cluster has none."""
         stored = await self._store.get(cluster_path(name))
         return decode(ClusterState, stored.value).tokens_given if stored else ()
 
     async def note_tokens(self, name: str, role: Role) -> None:
-        """A machine gets the token of this role. Founders of a Swarm need none."""
+        """Record that this role's token was issued. The first manager needs no token."""
         if await self._store.get(cluster_path(name)) is None:
             return
 
@@ -237,7 +246,7 @@ class ClusterBook:
         await self._update(name, lambda state: replace(state, tokens_given=()))
 
     async def forget(self, name: str) -> None:
-        """The cluster's last manager is gone."""
+        """Delete the cluster's document after its last manager is destroyed."""
         await self._store.delete(cluster_path(name), term=self._term)
         self._standing.discard(name)
         self._last_good.pop(name, None)
@@ -262,7 +271,7 @@ class ClusterBook:
 
 
 def _why_unknown(state: ClusterState) -> str:
-    """Managers without a chosen founder are of a lost state. They tell their Swarm only while it has a leader."""
+    """Explain a missing Swarm ID. Managers inherited from a lost state report it only while they have a leader."""
     if state.bootstrap or not state.managers:
         return f"cluster {state.name} is not formed yet"
     return (
@@ -272,12 +281,12 @@ def _why_unknown(state: ClusterState) -> str:
 
 
 def _good(asked: Mapping[asyncio.Task[str], str]) -> str:
-    """The endpoint of one that can be asked; empty while there is none."""
+    """Return the endpoint of a usable manager, or "" if none has responded yet."""
     return next((endpoint for task, endpoint in asked.items() if task.done() and not task.result()), "")
 
 
 def _state_of(sight: ClusterSight) -> ClusterState:
-    """A Swarm of the settings; NotReadyError with the reason where it is none, or nobody has answered yet."""
+    """Return the state of a static Swarm. Raises NotReadyError if it is not a Swarm or has not responded yet."""
     if sight.kind is ClusterKind.UNKNOWN:
         errors = "; ".join(e.error for e in sight.engines if e.error)
         raise NotReadyError(f"no engine of cluster {sight.name} has answered yet{f': {errors}' if errors else ''}")
@@ -289,8 +298,7 @@ def _state_of(sight: ClusterSight) -> ClusterState:
 
 
 def unplaced(name: str, names: Sequence[str]) -> str:
-    """Why nothing can be on the cluster of this name, of the only one where it is empty, when these are all; empty
-    where it can."""
+    """Return why `name` selects none of the clusters, or "". An empty name selects the only cluster."""
     if name:
         return "" if name in names else f"there is no cluster {name}; {_in_words(names)}"
     if not names:
@@ -299,7 +307,7 @@ def unplaced(name: str, names: Sequence[str]) -> str:
 
 
 def _in_words(names: Sequence[str]) -> str:
-    """Which clusters there are."""
+    """List the clusters for an error message."""
     if names:
         return f"there {'are' if len(names) > 1 else 'is'} {', '.join(names)}"
     return "no manager group has been applied, and the settings name none (--cluster)"
@@ -309,7 +317,7 @@ async def _nobody() -> Collection[str]:
     return ()
 
 
-# --- Which key lives on which cluster, told from the specs and from where their members are already.
+# --- The cluster of each object
 
 
 def _nowhere_yet(key: Key) -> str:
@@ -318,9 +326,11 @@ def _nowhere_yet(key: Key) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """`cluster` is empty for groups that join none of ours, and while it can't be told. `role` is None for workloads.
+    """An object's cluster and role.
 
-    `unclear`: it names none of several clusters, and nothing is known to be on one of them already.
+    cluster: empty if unknown, or if the group joins none of skep's clusters.
+    role: None for workloads.
+    unclear: several clusters exist, and neither the spec nor existing members select one.
     """
 
     key: Key
@@ -331,12 +341,11 @@ class Place:
 
 
 class Topology:
-    """Every question is about the documents that are handed in; only what flavors said of a text is remembered.
+    """Maps the given specs to clusters. Caches only the flavors' answers.
 
-    `standing` are the clusters that are there without a manager group: those of the settings, and those whose group
-    was freed. `made_in` tells the cluster that members of a key were made on, empty where there are none yet: it goes
-    before the only cluster that there is, so that another one moves nobody who names none. A workload stays there
-    whatever it names.
+    `standing` returns the clusters that need no manager group: static ones, and those of freed groups. `made_in`
+    returns the cluster of a key's existing members. It overrides the default cluster, so adding a cluster moves
+    nothing. For a workload, it also overrides the spec.
     """
 
     def __init__(
@@ -356,7 +365,7 @@ class Topology:
         role, named = self._facts(document.spec)
         made_in = self._made_in(document.key)
         if document.fault and made_in:
-            # Managers have a cluster of their own name, and are on no other: whoever was on one is a worker.
+            # Among groups, only workers record `made_in`.
             return Place(document.key, made_in, role or _worker(document.key), document.removed)
         if made_in and (named is None or document.key.kind is Kind.WORKLOAD):
             return Place(document.key, made_in, role, document.removed)
@@ -365,17 +374,17 @@ class Topology:
         return Place(document.key, _only(names), role, document.removed, unclear=len(names) > 1)
 
     def place_of(self, spec: GroupSpec, documents: Iterable[SpecDocument]) -> Place:
-        """Where a group is, or would be, with this spec."""
+        """Return the group's cluster and role under this spec."""
         document = SpecDocument(spec.key, "", 0, False, to_json(spec), ())
         return self._place(document, self.names(documents))
 
     def cluster_of(self, document: SpecDocument, documents: Iterable[SpecDocument]) -> str:
-        """The cluster that the spec of one key asks for, without a look at most of the others."""
+        """Return the cluster that the spec selects, without parsing other workloads."""
         _, named = self._facts(document.spec)
         return _only(self.names(documents)) if named is None else named
 
     def names(self, documents: Iterable[SpecDocument]) -> tuple[str, ...]:
-        """All clusters, also those that are still to be formed."""
+        """Return all cluster names, including clusters not formed yet."""
         return tuple(sorted({*self._standing(), *self.formed(documents)}))
 
     def formed(self, documents: Iterable[SpecDocument]) -> frozenset[str]:
@@ -384,7 +393,7 @@ class Topology:
         return frozenset(named for role, named in facts if role is Role.MANAGER and named)
 
     def _facts(self, document: bytes) -> tuple[Role | None, str | None]:
-        """Its role and the cluster that it names, None for the only one; asked of the flavor once for each text."""
+        """Return the spec's role and cluster, with None for the default cluster. Cached by spec text."""
         if document not in self._known:
             if len(self._known) >= TEXTS_MAX:
                 self._known.clear()
@@ -392,18 +401,18 @@ class Topology:
             try:
                 self._known[document] = (self.role(spec), self._named_cluster(spec))
             except InvalidError:
-                # Its flavor takes these properties no more. The turns of its own key say so; the others go on.
+                # The flavor now rejects these properties. The group's own reconcile reports that.
                 return None, ""
         return self._known[document]
 
     def machines(self, cluster: str, documents: Sequence[SpecDocument]) -> int:
-        """How many machines the groups of a cluster ask for, those that are being removed left out."""
+        """Return the total size of a cluster's groups, excluding those being deleted."""
         on_it = {p.key for p in self.places(documents) if p.cluster == cluster and not p.removed}
         specs = [spec_of(d.spec) for d in documents if d.key in on_it]
         return sum(s.allocation.count for s in specs if isinstance(s, GroupSpec))
 
     def membership(self, spec: GroupSpec) -> Membership | None:
-        """What the group's machines are in a Swarm; None where its flavor joins none or is not there."""
+        """Return the group's Swarm membership, or None if its flavor is missing or joins no Swarm."""
         try:
             flavor = self._plugins.flavor(spec.flavor.plugin)
         except NotFoundError:
@@ -411,7 +420,7 @@ class Topology:
         return flavor.membership(spec.flavor.properties) if can(flavor, Joins) else None
 
     def role(self, spec: Spec) -> Role | None:
-        """What the machines of a group are in a Swarm; None for workloads and for groups that join none."""
+        """Return a group's Swarm role, or None for workloads and groups outside a Swarm."""
         membership = self.membership(spec) if isinstance(spec, GroupSpec) else None
         return membership.role if membership else None
 
@@ -420,12 +429,12 @@ class Topology:
         return fingerprint(old) != fingerprint(new) and self.replace_sha(old) != self.replace_sha(new)
 
     def is_current(self, machine: InstanceDescription, spec: GroupSpec, before: SpecDocument) -> bool:
-        """Whether this machine of the group `before` would stay as it is under the spec: planning.census.is_current."""
+        """Whether a machine of the group `before` is up to date under `spec`, by the planner's rule."""
         made, needs = made_of(machine.tags, spec, first_spec(before)), machine.tags.get(REPLACE_TAG, "")
         return made == fingerprint(spec) or (bool(needs) and needs == self.replace_sha(spec))
 
     def replace_sha(self, spec: GroupSpec) -> str:
-        """The hash of only what needs a new machine."""
+        """Hash the properties whose change requires a new machine."""
         return replace_sha(spec, self._plugins.instance(spec.instance.plugin), self._plugins.flavor(spec.flavor.plugin))
 
     def _named_cluster(self, spec: Spec) -> str | None:
@@ -444,12 +453,12 @@ def _worker(key: Key) -> Role | None:
 
 
 def _only(names: Sequence[str]) -> str:
-    """The only cluster that there is; empty where there are none or more."""
+    """Return the name if there is exactly one, otherwise ""."""
     return names[0] if len(names) == 1 else ""
 
 
 def why_astray(place: Place, record: Record, names: Sequence[str]) -> str:
-    """Why it can't be told which Swarm a group of workers is of, or where that is; empty where it can."""
+    """Return why a worker group's cluster is ambiguous or missing, or ""."""
     if place.role is not Role.WORKER or not (place.unclear or record.made_in):
         return ""
     if place.unclear:
@@ -464,7 +473,7 @@ def why_astray(place: Place, record: Record, names: Sequence[str]) -> str:
 
 
 def removed_first(place: Place, places: Sequence[Place]) -> str:
-    """What has to go before this group does: workloads, then workers, then managers (semantics.md N40)."""
+    """Name the objects to delete before this group. The order is workloads, workers, managers (N40)."""
     others = [p for p in places if p.cluster == place.cluster and p.key != place.key and place.cluster]
     first = [p for p in others if p.key.kind is Kind.WORKLOAD and p.removed]
     if place.role is Role.MANAGER:

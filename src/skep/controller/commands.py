@@ -1,4 +1,8 @@
-"""Where specs come in: parse, check, store, wake. The request ends there; the controllers do the rest."""
+"""Commands that change specs: apply, delete, free, retry, scale, rollback, pause and resume.
+
+A command validates the change, stores it, records an event and wakes the object's worker. It returns without waiting
+for the reconciler to carry the change out.
+"""
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
@@ -25,17 +29,19 @@ from skep.store.documents import SpecDocument, spec_of
 log = structlog.get_logger()
 
 TRIES = 10
-"""A spec that two people change at the same moment is read again and written again this often."""
+"""Attempts to write a spec that is being changed concurrently."""
 
 RESOLVED_AGAIN = "image resolved again"
-"""Said as the reason of a revision, or after the one that was given."""
+"""Added to the reason of a revision created with `--resolve`."""
 
 
 class Intake:
-    """All writing of specs. `wake` is called for each key that changed.
+    """Carries out users' commands, and calls `wake` for each changed key.
 
     `awaits_apply` tells whether a key's release has failed, or its members differ from a restored backup. Applying the
-    same spec then makes a new generation.
+    same spec then creates a new generation.
+
+    A command with `if_generation` raises ConflictError if the object is at another generation.
     """
 
     def __init__(
@@ -57,9 +63,9 @@ class Intake:
         self._awaits_apply, self._clashes, self._consequences = awaits_apply, clashes, consequences
 
     async def read(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[ParsedSpec, ...]:
-        """Parsed, checked by the plugins and against what is there. InvalidError and RefusedError name every fault.
+        """Parse and validate the files, and check them against existing objects.
 
-        kind: the only one that the files may hold.
+        If `kind` is given, other kinds are rejected. Raises InvalidError or RefusedError with all faults found.
         """
         parsed, faults = read(files, kind)
         hidden = [(one, hidden_faults(one)) for one in parsed]
@@ -75,7 +81,7 @@ class Intake:
     async def apply(
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
     ) -> tuple[ChangeView, ...]:
-        """Accept all of the specs, or none of them. Groups first: a service waits for what they are to become."""
+        """Store the specs if all are valid. Groups go first, so that workloads can wait for their changes."""
         specs = [p.spec for p in await self.read(files, options.kind)]
         require_one([spec.key for spec in specs], options.if_generation)
         groups_first = sorted(specs, key=lambda spec: isinstance(spec, WorkloadSpec))
@@ -94,15 +100,14 @@ class Intake:
         return Author(who, self._clock.wall_s(), why)
 
     async def take(self, spec: Spec, who: str, *, again: bool) -> ChangeView:
-        """Accept one spec whose plugins have been asked already. `again`: what is wanted already is a new generation,
-        too."""
+        """Store a spec that its plugins have already validated. `again` forces a new generation."""
         await self._harm.refuse([spec])
         return await self._accept(spec, self._author(who, ""), again=again)
 
     async def _accept_only(
         self, generation: int | None, spec: Spec, author: Author, adopt: bool, *, resolve: bool = False
     ) -> ChangeView:
-        """ConflictError, which names the generation that is there, where it is another."""
+        """Store the spec if the object is at `generation`. None matches any generation."""
         try:
             return await self._accept(spec, author, adopt, resolve=resolve, only=generation)
         except OtherGenerationError as error:
@@ -148,7 +153,7 @@ class Intake:
         why: str = "",
         if_generation: int | None = None,
     ) -> tuple[ChangeView, ...]:
-        """Remove what the files name, whatever else they say of it. Keys that are not there are left out."""
+        """Delete the objects named in the files. Objects that do not exist are skipped."""
         wanted = {p.spec.key for p in parse(files)}
         require_one([*wanted], if_generation)
         for key in wanted:
@@ -166,8 +171,7 @@ class Intake:
         why: str = "",
         if_generation: int | None = None,
     ) -> tuple[ChangeView, ...]:
-        """Remove one key, and with `cascade` what needs it: a change for each. What is asked for `again` is tried at
-        once, whatever failed before (semantics.md F5)."""
+        """Delete one object, and with `cascade` its dependants. `again` retries a failing deletion at once (F5)."""
         await self._catalog.require(key)
         await self._require(key, if_generation)
         return await self._remove({key}, self._author(who, why), cascade, again=again)
@@ -186,7 +190,7 @@ class Intake:
         return tuple(changes)
 
     async def _require(self, key: Key, generation: int | None) -> None:
-        """ConflictError, which names the generation that is there, where it is another."""
+        """Raise ConflictError unless the object is at `generation`. None matches any generation."""
         if generation is None:
             return
         try:
@@ -203,10 +207,10 @@ class Intake:
         return ChangeView(str(key), "removed", after.generation, effects=effects)
 
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        """Forget the key and leave its members as they are (semantics.md W23). An action under way is let finish.
+        """Stop managing the object and leave its members running. Actions in flight finish (W23).
 
-        It ends a removal, too: machines that can't be drained or destroyed, and clusters that are not there any more,
-        would hold it for ever.
+        This also cancels a deletion. Otherwise a missing cluster, or a machine that cannot be drained or destroyed,
+        would block the deletion forever.
         """
         document = await self._catalog.require(key)
         await self._require(key, if_generation)
@@ -223,8 +227,7 @@ class Intake:
         *,
         again: bool = False,
     ) -> ChangeView:
-        """Store what `step` makes of the spec of today; made anew of a newer one that comes meanwhile, so that nothing
-        of that is lost."""
+        """Read the spec, transform it with `step` and store it. Starts over after a concurrent change."""
         for _ in range(TRIES):
             document = await self._catalog.sound(key)
             if document.removed:
@@ -238,7 +241,7 @@ class Intake:
         raise _changed_too_often(key)
 
     async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
-        """The same spec as a new generation, which gets its first try at once (W38)."""
+        """Store the same spec as a new generation, which resets the back-off (W38)."""
 
         async def same(document: SpecDocument) -> tuple[Spec, Author]:
             return spec_of(document.spec), self._author(who, why)
@@ -248,7 +251,7 @@ class Intake:
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
-        """Change only the count. A group of logical IDs has no count to change: RefusedError."""
+        """Change only the count. Raises RefusedError for global workloads and groups with logical IDs."""
 
         async def scaled(document: SpecDocument) -> tuple[Spec, Author]:
             spec = _scaled(spec_of(document.spec), count)
@@ -266,10 +269,10 @@ class Intake:
         if_generation: int | None = None,
         complete: Collection[int] = (),
     ) -> ChangeView:
-        """All but the count as the revision `to` said, as a new generation (W48); None: as the last other one that was
-        `complete`, and not undone.
+        """Store the template of revision `to` as a new generation, keeping the current count (W48).
 
-        It is refused where an apply of the same would be.
+        The default is the latest different template that was `complete` and was not rolled back automatically. The
+        result passes the same checks as an apply.
         """
 
         async def gone_back(document: SpecDocument) -> tuple[Spec, Author]:
@@ -284,8 +287,10 @@ class Intake:
         return await self._go_on(key, gone_back, if_generation)
 
     async def pause(self, key: Key, record: Record, who: str, why: str = "") -> ChangeView:
-        """Newer templates wait from now on; healing and scaling go on (W49). One that is paused stays as it is; where
-        it was skep that paused it, newer specs don't end the pause any more."""
+        """Pause rollouts. Healing and scaling continue (W49).
+
+        An automatic pause becomes a manual one, which a new spec does not end.
+        """
         for _ in range(TRIES):
             document = await self._catalog.sound(key)
             if document.removed:
@@ -302,7 +307,7 @@ class Intake:
         raise _changed_too_often(key)
 
     async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
-        """What waits is rolled out. What skep paused is tried again, as a new generation (W47)."""
+        """Resume rollouts. After an automatic pause, retry the failed rollout as a new generation (W47)."""
         for _ in range(TRIES):
             document = await self._catalog.require(key)
             if document.paused is None:
@@ -319,7 +324,7 @@ class Intake:
         raise _changed_too_often(key)
 
     def _say(self, key: Key, change: str, document: SpecDocument, author: Author | None = None) -> None:
-        """By whom and why: as its newest revision says where nobody else is named."""
+        """Record an event and wake the worker. The author defaults to that of the newest revision."""
         by = author or document.history[0]
         self._journal.say(key, change.capitalize(), f"generation {document.generation} {told(by.who, by.why)}")
         why = {"why": by.why} if by.why else {}
@@ -332,7 +337,7 @@ def _changed_too_often(key: Key) -> ConflictError:
 
 
 def told(who: str, why: str) -> str:
-    """`by uid 0 (root): a reason`."""
+    """Format an author and a reason: `by uid 0 (root): a reason`."""
     return f"by {who}: {why}" if why else f"by {who}"
 
 
@@ -347,9 +352,9 @@ def _scaled(spec: Spec, count: int) -> Spec:
 
 
 def _dependants(keys: set[Key], places: Sequence[Place]) -> list[Place]:
-    """Who lives on a cluster whose managers are among `keys`, and is not among them or going already.
+    """Return the other objects that would lose their cluster if `keys` were deleted.
 
-    RefusedError where that can't be told of machines: they would lose their Swarm, or be removed for nothing.
+    Raises RefusedError if a worker group's cluster is unknown. A wrong guess would strand or destroy its machines.
     """
     lost = {p.cluster for p in places if p.key in keys and p.role is Role.MANAGER}
     others = [p for p in places if p.key not in keys and not p.removed]

@@ -1,4 +1,4 @@
-"""Two keys that can't be there together: refused before the second one is stored, naming the first."""
+"""Rejects a spec that conflicts with another object over a name, an address or a port."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -16,15 +16,13 @@ from skep.store.documents import SpecDocument, spec_of
 
 
 class Clashes:
-    """Compares what is applied with all that is stored and not being removed. What was stored before a rule came stays
-    as it is: only a clash that the new spec brings is refused."""
+    """Compares new specs with stored ones. Ignores existing conflicts and objects that are being deleted."""
 
     def __init__(self, catalog: Catalog, topology: Topology, plugins: Plugins, static: EngineBook) -> None:
-        """`static` are the clusters of the settings."""
         self._catalog, self._topology, self._plugins, self._static = catalog, topology, plugins, static
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
-        """RefusedError with all clashes, a line for each."""
+        """Raise RefusedError with one line for each conflict."""
         stored = {document.key: document for document in await self._catalog.list() if not document.removed}
         workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
         groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
@@ -37,7 +35,7 @@ class Clashes:
         if told:
             raise RefusedError("\n".join(told))
 
-    # --- groups ---------------------------------------------------------------------------------------------------
+    # --- Groups
 
     def _of_groups(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> Iterator[str]:
         if not specs:
@@ -53,7 +51,7 @@ class Clashes:
             there[spec.key] = spec
 
     async def _of_machines(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> list[str]:
-        """Machines may have addresses that no spec names: their group has a Size, was freed, or is of a lost state."""
+        """Check addresses that no spec lists: their group has a Size, was freed, or belongs to a lost state."""
         if not specs:
             return []
         before = {spec.id: spec.allocation for spec in _groups(stored.values())}
@@ -101,7 +99,7 @@ class Clashes:
         )
 
     def _clash(self, one: GroupSpec, other: GroupSpec) -> str:
-        """What their plugin says of both."""
+        """Return the conflict that the instance plugin reports, if any."""
         try:
             plugin = self._plugins.instance(one.instance.plugin)
             return plugin.clash(one.instance.properties, other.instance.properties) if can(plugin, Neighbours) else ""
@@ -117,12 +115,12 @@ class Clashes:
         except NotFoundError:
             return False
 
-    # --- workloads ------------------------------------------------------------------------------------------------
+    # --- Workloads
 
     async def _of_workloads(
         self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]
     ) -> list[str]:
-        """A Swarm takes `web` and `WEB` for one name of a service; plain Engines tell their containers apart."""
+        """Find names that differ only in case. They conflict on a Swarm, but not on plain Engines."""
         new = {spec.name: spec for spec in specs if spec.key not in stored}
         if not new:
             return []
@@ -144,7 +142,7 @@ class Clashes:
     async def _of_ports(
         self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]
     ) -> list[str]:
-        """A Swarm publishes a port for one service, unless all have it on their nodes alone."""
+        """Find ports published twice on a Swarm. Services can share a port only if all use host mode."""
         publishing = [spec for spec in specs if _published(spec)]
         if not publishing:
             return []
@@ -170,7 +168,7 @@ class Clashes:
         return list(told.values())
 
     def _clusters(self, applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]) -> Mapping[str, str]:
-        """Where each workload will be."""
+        """Return the cluster of each workload after the apply."""
         world = {**stored, **{s.key: SpecDocument(s.key, "", 0, False, to_json(s), ()) for s in applied}}
         return {
             place.key.name: place.cluster for place in self._topology.places(_in_order(world)) if place.role is None
@@ -187,13 +185,13 @@ def _groups(documents: Iterable[SpecDocument]) -> Iterator[GroupSpec]:
 
 
 def _publishing(documents: Iterable[SpecDocument]) -> Iterator[WorkloadSpec]:
-    """Workloads that may publish a port; of thousands, the others are not read."""
+    """Return the workloads that may publish a port, without parsing the others."""
     found = _read(d for d in documents if d.key.kind == "workload" and b'"Published"' in d.spec)
     return (spec for spec in found if isinstance(spec, WorkloadSpec))
 
 
 def _read(documents: Iterable[SpecDocument]) -> Iterator[Spec]:
-    """Those that can be read."""
+    """Parse the specs, skipping unreadable ones."""
     for document in documents:
         with suppress(SkepError):
             yield spec_of(document.spec)
@@ -205,7 +203,7 @@ def _published(spec: WorkloadSpec) -> Mapping[str, str]:
 
 
 def _is_taken(port: str, names: Iterable[str], published: Mapping[str, Mapping[str, str]]) -> bool:
-    """Whether all of them publish the port, and not on their nodes alone."""
+    """Whether all these workloads publish the port, at least one in ingress mode."""
     modes = [published.get(name, {}).get(port, "") for name in names]
     return all(modes) and "ingress" in modes
 

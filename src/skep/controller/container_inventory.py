@@ -1,4 +1,9 @@
-"""Container lists of all engines, stale or not."""
+"""Lists a workload's containers on all engines of a cluster, and corrects stale listings.
+
+An engine may be unreachable, and a classic Swarm answers from a cache (F9). A container that vanishes, reappears or
+runs again after an exit is therefore inspected by ID before the listing is trusted. Unowned containers with the
+workload's name are listed too.
+"""
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
@@ -10,15 +15,12 @@ from skep.model.errors import SkepError, UnavailableError
 from skep.model.state import Life
 from skep.planner import container_spec, service_spec
 
-# --- Nodes that a classic Swarm manager does not reach: silent, then lost, as engines of our own are (semantics.md
-# W35).
-#
-# The manager lists what is on them as Host Down (5.4), and what they run may run on.
+# --- Unreachable nodes of a classic Swarm
 
 
 @dataclass(frozen=True, slots=True)
 class Away:
-    """By name, as the manager tells it. `partitioned` is W36: so many are silent that none of them is given up."""
+    """Unreachable and lost nodes, by name. `partitioned`: too many are unreachable to declare more lost (W36)."""
 
     silent: frozenset[str] = frozenset()
     lost: frozenset[str] = frozenset()
@@ -26,7 +28,10 @@ class Away:
 
 
 class DownNodes:
-    """Those that one workload has containers on. Times are those of `now_s`; a new process begins to count anew."""
+    """Tracks the nodes whose containers a classic Swarm lists as Host Down. These containers may still run.
+
+    Like an engine, a node is first unreachable and then lost (W35). The timers restart with the process.
+    """
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
@@ -35,14 +40,13 @@ class DownNodes:
         self._brake = Brake()
 
     def listed(self, down: Collection[str]) -> None:
-        """The manager says so of these, and of no others: it has tried several times itself."""
+        """Set the nodes that are down. The manager has already retried them."""
         now_s = self._now_s()
         self._since_s = {node: self._since_s.get(node, now_s) for node in down}
         self._lost &= set(down)
 
     def judged(self, nodes: Mapping[str, bool]) -> Away:
-        """`nodes`: all that the manager knows, and whether it reaches them; those that nothing is listed on count for
-        the brake alone."""
+        """Classify the nodes, given whether each is reachable. Empty nodes count only to detect a partition."""
         now_s = self._now_s()
         unreached = {*self._since_s, *(node for node, reached in nodes.items() if not reached)}
         silences = [
@@ -54,20 +58,20 @@ class DownNodes:
         return Away(frozenset(self._since_s) - loss.lost, loss.lost, loss.partitioned)
 
 
-# --- What may be there and not be shown yet: a classic Swarm manager answers from a memory (semantics.md 5.4, F9).
+# --- The cache of a classic Swarm
 
 CLASSIC_AGE_S = 75.0
-"""Its memory of an engine is filled anew after a minute at most; the rest is for asking the engine."""
+"""A classic Swarm refreshes its cache within a minute. The rest allows for the request to the engine."""
 
 REMEMBERED_MAX = 2000
-"""So many containers and their requests are remembered: more than are made while a memory lasts."""
+"""Maximum containers and requests remembered. Fewer are created during one cache period."""
 
 
 class Hidden:
-    """The creations of one workload that its listings may not show yet. Times are those of `now_s`.
+    """Tracks containers that a classic Swarm's cached list may not show yet (semantics.md 5.4).
 
-    `age_s`: so old may a memory be; 0 where engines answer for themselves, and nothing is hidden. `unknown_before`:
-    another life of this process may have made some, and nobody knows when.
+    age_s: maximum age of the cache; 0 for plain Engines, which have none.
+    unknown_before: an earlier skep process may have just created containers.
     """
 
     def __init__(self, age_s: float, now_s: Callable[[], float], *, unknown_before: bool) -> None:
@@ -79,27 +83,28 @@ class Hidden:
         self._missed: dict[str, float] = {}
 
     def made(self, container: str, request: str) -> None:
-        """This creation made it, and a memory that is older does not show it."""
+        """Record a new container that the cache may not show yet."""
         for name in (container, request) if self.is_possible else ():
             self._made.setdefault(name, self._now_s() + self._age_s)
         while len(self._made) > REMEMBERED_MAX:
             del self._made[next(iter(self._made))]
 
     def unanswered(self, request: str) -> None:
-        """Whether this creation was done is not known (W26), and will show when the memory is new."""
+        """Record a creation whose result is unknown until the cache refreshes (W26)."""
         if self.is_possible:
             self._unanswered[request] = self._now_s() + self._age_s
 
     def listed(self, requests: Collection[str], containers: Collection[str]) -> None:
-        """These creations show, and these containers. What has had its time is forgotten; of a container that is missed
-        not before nobody asks for it any more, for each listing does."""
+        """Drop listed and expired entries. Missing containers stay longer, so that `misses` sees them expire."""
         now_s = self._now_s()
         self._unanswered = {r: s for r, s in self._unanswered.items() if s > now_s and r not in requests}
         self._missed = {c: s for c, s in self._missed.items() if s > now_s - self._age_s and c not in containers}
 
     def misses(self, container: str) -> bool:
-        """Whether one that showed, and of which nobody told that it went, may be there all the same: a manager that was
-        restarted, or comes anew to an engine, knows nothing at first."""
+        """Whether a container that vanished without an event may still exist.
+
+        A manager's cache is empty after it restarts or reconnects to an engine.
+        """
         if not self.is_possible:
             return False
         until_s = self._missed.setdefault(container, self._now_s() + self._age_s)
@@ -109,46 +114,40 @@ class Hidden:
         return True
 
     def may_hide(self, container: str) -> bool:
-        """Whether it may be there although it is said that it is not."""
+        """Whether the container is too new for the cache."""
         return self._made.get(container, 0.0) > self._now_s()
 
     def may_be_done(self, request: str) -> bool:
-        """Whether a creation may have been done that does not show."""
+        """Whether the request may have created a container that is not listed yet."""
         until_s = max(self._since_start_s, self._unanswered.get(request, 0.0), self._made.get(request, 0.0))
         return until_s > self._now_s()
 
     def any(self) -> bool:
-        """Whether anything that is missed may be there."""
+        """Whether unknown containers may be missing from the list."""
         return max([self._since_start_s, *self._unanswered.values()]) > self._now_s()
 
 
-# --- What the engines of a cluster told of one workload's containers, and how far a listing is believed.
-#
-# Containers that bear its name and are nobody's are listed with ours.
-#
-# An engine may be silent, and a listing may be older than one before it (semantics.md F9: classic Swarm answers from a
-# cache). So what was there is not gone, what is gone not there, and what has ended does not run, until the engine was
-# asked for it by its ID.
+# --- Listings
 
 LISTING_S = 10.0
-"""A listing can hang while one container's lock is held (moby#30883): after so long the engine is doubted."""
+"""Timeout of a listing, which can hang on one container's lock (moby#30883)."""
 
 ENDED = frozenset({"exited", "dead"})
-"""States of containers that ran and do not run any more."""
+"""States of containers that have exited."""
 
 GONE_MAX = 1000
-"""So many removed containers of an engine are remembered: more than are removed while a cache lasts (60 s)."""
+"""Removed containers remembered per engine. Fewer are removed during one cache period (60 s)."""
 
 
 @dataclass(slots=True)
 class _Shelf:
-    """What one engine has, by ID, as it told last or as we know that we made it; `gone` are those that it had."""
+    """The known containers of one engine, by ID. `gone` holds the IDs of removed ones."""
 
     containers: dict[str, Container] = field(default_factory=dict)
     gone: dict[str, None] = field(default_factory=dict)
 
     def doubts(self, listed: Container) -> bool:
-        """Whether we know better: it went, or was further than this. Nobody starts again what has ended."""
+        """Whether the listed state looks stale: the container was removed, or was further along in its lifecycle."""
         known = self.containers.get(listed.id)
         return listed.id in self.gone or (known is not None and _age(listed) < _age(known))
 
@@ -161,7 +160,7 @@ class _Shelf:
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """One container. `stale`: its engine is silent, and this is what it told last."""
+    """A container and its engine. `stale`: the engine is unreachable, and this is the last known state."""
 
     source: str
     container: Container
@@ -170,8 +169,7 @@ class Found:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """All containers of a workload at one moment; the rest is as in model.state.Observed. Of a classic Swarm, its nodes
-    are among those that are silent or lost."""
+    """A workload's containers. Other fields are as in `Observed`, and include the nodes of a classic Swarm."""
 
     found: tuple[Found, ...]
     silent: frozenset[str]
@@ -181,25 +179,25 @@ class Listing:
 
 
 class Listings:
-    """The containers of one workload on one cluster. Lives as long as the workload does, in memory alone."""
+    """The in-memory inventory of one workload's containers on one cluster."""
 
     def __init__(
         self, book: EngineBook, cluster: str, workload: str, labels: Mapping[str, str], hidden: Hidden
     ) -> None:
-        """`labels`: those by which ours are told from others' that bear the workload's name."""
+        """`labels` distinguish this skep's containers from others with the workload's name."""
         self.cluster, self.hidden = cluster, hidden
         self._book, self._workload, self._labels = book, workload, labels
         self._down = DownNodes(book.now_s)
         self._shelves: dict[str, _Shelf] = {}
         self._late: dict[str, asyncio.Task[bool]] = {}
         self._slow: set[str] = set()
-        """Engines whose last list was not there within PATIENCE_S."""
+        """Engines whose listing took longer than PATIENCE_S."""
 
     async def take(self, sight: ClusterSight) -> Listing:
-        """Ask all engines that answer, at once; those that are silent are told as they were seen last.
+        """List all reachable engines concurrently. Unreachable and late engines keep their last known containers.
 
-        So are those that are late, and nobody asks them again meanwhile. One that came late with its list is waited for
-        from then on: it is slow, and else would be silent for ever.
+        A late engine gets no second request meanwhile. If it does respond, it gets a longer timeout from then on, so
+        that a slow engine does not stay unreachable forever.
         """
         asked = [e.source for e in sight.engines if e.answers]
         answers = dict(zip(asked, await asyncio.gather(*map(self._answers, asked)), strict=True))
@@ -213,8 +211,7 @@ class Listings:
         return Listing(there, silent | away.silent, frozenset(unlisted), lost | away.lost, partitioned)
 
     def _away(self, sight: ClusterSight) -> Away:
-        """Nodes behind a classic Swarm manager. How many others it does not reach, it is asked again before any of
-        them is given up."""
+        """Classify a classic Swarm's nodes. Probes the manager again to detect a partition before any is lost."""
         if not self.hidden.is_possible:
             return Away()
         away = self._down.judged({node: reached for e in sight.engines for node, reached in e.nodes})
@@ -223,7 +220,7 @@ class Listings:
         return away
 
     def _found(self, sources: Sequence[str], silent: Collection[str]) -> tuple[Found, ...]:
-        """Each once: people may name an engine twice, by its socket and by its address. Who answers is believed."""
+        """Return each container once, preferring reachable sources. An engine may be configured under two URLs."""
         found: dict[str, Found] = {}
         for source in sorted(sources, key=lambda s: s in silent):
             for container in self._shelf(source).containers.values():
@@ -231,21 +228,20 @@ class Listings:
         return tuple(found.values())
 
     def made(self, source: str, container: Container) -> None:
-        """It exists and is this far, whatever the next listing says. Where nothing was ever listed, that will tell."""
+        """Record a new container, overriding stale listings. An engine's first listing is always trusted."""
         self.hidden.made(container.id, container.labels.get(container_spec.REQUEST_LABEL, ""))
         shelf = self._shelves.get(source)
         if shelf is not None and not shelf.doubts(container):
             shelf.containers[container.id] = container
 
     def started(self, source: str, container: str) -> None:
-        """It ran from then on, whatever the next listing says. How it is only the engine can tell (W42): until it has,
-        one that has a health check must not pass for one that has none."""
+        """Record a start, overriding stale listings. Health is `starting` until the engine reports it (W42)."""
         shelf = self._shelf(source)
         if container in shelf.containers:
             self.made(source, replace(shelf.containers[container], state="running", health="starting"))
 
     def removed(self, source: str, container: str) -> None:
-        """It is gone, whatever the next listing says."""
+        """Record a removal, overriding stale listings."""
         if source in self._shelves:
             self._shelves[source].drop(container)
 
@@ -253,7 +249,7 @@ class Listings:
         return self._shelves.get(source) or _Shelf()
 
     async def _answers(self, source: str) -> bool:
-        """Whether it told its list to us: one asked for earlier may be older than what was done since (W17)."""
+        """List the engine and return whether it responded in time. Earlier requests may be stale (W17)."""
         if source in self._late:
             return False
         asking = asyncio.create_task(self._ask(source), name=f"list {self.cluster} {source}")
@@ -284,7 +280,7 @@ class Listings:
     async def _list(self, source: str) -> None:
         engine = self._book.engine(self.cluster, source)
         answer = await engine.containers({service_spec.STATE_LABEL: self._workload})
-        # Read after the answer came: what was made or removed while it was on its way is known here already.
+        # Read after the response, to include containers created or removed during the request.
         shelf = self._shelves.get(source, _Shelf())
         listed = {c.id: c for c in answer if _counts(c) and self._concerns(c)}
         self.hidden.listed({c.labels.get(container_spec.REQUEST_LABEL, "") for c in listed.values()}, listed)
@@ -298,17 +294,16 @@ class Listings:
         _believe(shelf, listed, dict(zip(doubted, looks, strict=True)))
 
     def _concerns(self, container: Container) -> bool:
-        """Ours, and what is nobody's; not what another skep has made."""
+        """Whether the container is ours or unowned."""
         ours = all(container.labels.get(name) == value for name, value in self._labels.items())
         return ours or container_spec.is_unowned(container)
 
     def _first_seen(self, shelf: _Shelf, listed: Mapping[str, Container]) -> set[str]:
-        """A classic Swarm manager may list them as they were a minute ago, and asks their engine for one by its ID."""
+        """Return new containers of a classic Swarm. Its list may be a minute old, but inspecting by ID is current."""
         return set(listed) - set(shelf.containers) if self.hidden.is_possible else set()
 
     async def _look(self, source: str, known: Container) -> Container | None:
-        """What it is now. A classic Swarm manager can't ask an engine that is away, and says of what it does not know
-        yet that it is not there."""
+        """Inspect a container. A classic Swarm fails if the node is down, and reports uncached ones as missing."""
         try:
             found = await self._book.engine(self.cluster, source).container(known.id)
         except UnavailableError:
@@ -323,17 +318,17 @@ class Listings:
 
 
 def _unsure_of(known: Container) -> Container:
-    """It was there, and may be. What has ended is so for good."""
+    """Mark the container's state as unknown, unless it has exited."""
     return known if known.state in ENDED else replace(known, state="unknown")
 
 
 def _is_told(listed: Container) -> bool:
-    """A classic Swarm manager lists what is on an engine that is away, and can't be asked for it."""
+    """Whether the container's node is reachable. A classic Swarm also lists containers that it cannot inspect."""
     return listed.state != "unknown"
 
 
 def _revived(shelf: _Shelf, listed: Mapping[str, Container]) -> Iterator[str]:
-    """What had ended and runs again: somebody has started it by hand, or the listing is an old one."""
+    """Yield exited containers that are listed as alive: they were restarted by hand, or the listing is stale."""
     for id, container in listed.items():
         before = shelf.containers.get(id)
         if before is not None and before.state in ENDED and container.state not in ENDED:
@@ -341,7 +336,7 @@ def _revived(shelf: _Shelf, listed: Mapping[str, Container]) -> Iterator[str]:
 
 
 def _believe(shelf: _Shelf, listed: Mapping[str, Container], looks: Mapping[str, Container | None]) -> None:
-    """What was asked for by ID is as that answer says, all else as listed; what we did meanwhile holds."""
+    """Update the inventory. Inspections and skep's own recent actions override the listing."""
     for id, container in listed.items():
         if not shelf.doubts(container) and shelf.containers.get(id) != container:
             shelf.containers[id] = container
@@ -354,7 +349,7 @@ def _believe(shelf: _Shelf, listed: Mapping[str, Container], looks: Mapping[str,
 
 
 def _age(container: Container) -> int:
-    """How far its life is: containers are created, run, and end."""
+    """Return the lifecycle stage: created, running or exited."""
     return _AGES.get(container_spec.life_of(container), 1)
 
 
@@ -362,5 +357,5 @@ _AGES = {Life.STOPPED: 0, Life.RUNNING: 1, Life.DEAD: 2}
 
 
 def _counts(container: Container) -> bool:
-    """Tasks of a Swarm are nobody else's business; what is being removed is as good as gone (W29)."""
+    """Whether to count the container. Swarm tasks and containers being removed are ignored (W29)."""
     return container.state != "removing" and not container_spec.is_task(container)

@@ -1,4 +1,4 @@
-"""The level of workloads on plain Engines: so many containers of an image, spread over the engines of a cluster."""
+"""The backend for workloads on plain Engines and classic Swarms, where skep manages each container."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -25,16 +25,18 @@ from skep.store.documents import SpecDocument, spec_of
 T = TypeVar("T")
 
 PARALLEL_MAX = 100
-"""Creations of one key at once, however many engines there are: each is a task, and an entry in its record."""
+"""Maximum concurrent creations per workload. Each costs a task and a ledger entry."""
 
 
 QUEUED = 2
-"""Creations under way for each call that an engine takes at once: so no engine waits for the next turn, which looks at
-all of them first. Measured: 6 % less time for 30 containers."""
+"""Creations in flight per call slot of an engine, so that it stays busy between reconciles.
+
+Measured: 6 % less time for 30 containers.
+"""
 
 
 class ContainerLevel:
-    """Containers of all workloads on plain Engines. Keeps what their engines told last, in memory."""
+    """Resolves container workloads, and keeps their inventories in memory."""
 
     def __init__(
         self,
@@ -46,14 +48,13 @@ class ContainerLevel:
         call_limit: int,
         classic_age_s: float = CLASSIC_AGE_S,
     ) -> None:
-        """`call_limit`: calls at once that one engine is worth (settings.py). `classic_age_s`: how old what a classic
-        Swarm manager tells may be."""
+        """`call_limit`: concurrent calls per engine. `classic_age_s`: maximum age of a classic Swarm's cache."""
         self._book, self._adoptions, self._secrets, self._controller = book, adoptions, secrets, controller
         self._limits, self._call_limit, self._classic_age_s = limits, call_limit, classic_age_s
         self._listings: dict[Key, Listings] = {}
 
     async def resolve(self, document: SpecDocument, record: Record, sight: ClusterSight, refusal: str = "") -> Resolved:
-        """`refusal`: why nothing may be made on this cluster any more, whatever the spec says."""
+        """Resolve a workload. `refusal` says why the cluster accepts no new containers, regardless of the spec."""
         asked, document = document, as_settled(document)
         spec = spec_of(document.spec)
         if not isinstance(spec, WorkloadSpec):
@@ -67,7 +68,7 @@ class ContainerLevel:
         followed = self._settled(asked, record, workload, sight)
         settled = container_spec.render(followed, settled_image(record), self._controller) if followed else {}
         workload = replace(workload, settled=settled, entries=record.ledger.entries)
-        # Those that are there bear the hash of the name that they were made by; what is made as they are, the same one.
+        # Hash the original image reference, so that replacements get the same fingerprint as existing containers.
         as_made = self._fingerprint(followed, record.settled_image) if followed else ""
         refusal = refusal or container_spec.refusal(spec, sight.engines) or _nowhere(workload, sight)
         listings = self._listings_of(document, record, sight)
@@ -83,12 +84,12 @@ class ContainerLevel:
         return Resolved(desired, record, actuator, sight.name, refusal=refusal)
 
     async def forget(self, key: Key) -> None:
-        """The workload is gone for good."""
+        """Drop the inventory and adoptions of a deleted workload."""
         self._listings.pop(key, None)
         await self._adoptions.forget(key)
 
     def _listings_of(self, document: SpecDocument, record: Record, sight: ClusterSight) -> Listings:
-        """A dry run of a workload that is not there leaves no trace."""
+        """Return the workload's inventory. The dry run of a new workload gets a temporary one."""
         known = self._listings.get(document.key)
         if known is not None and known.cluster == sight.name:
             return known
@@ -117,8 +118,10 @@ class ContainerLevel:
     def _settled(
         self, document: SpecDocument, record: Record, workload: ContainerWorkload, sight: ClusterSight
     ) -> WorkloadSpec | None:
-        """What containers were made of when all followed one template, if some may be made of it again while another is
-        rolled out: wherever those of today may run, of the very image. What is paused follows it anyway (W49)."""
+        """Return the settled template, if it can supply replacements during a rollout.
+
+        It must fit every eligible engine, and its exact image must be known. A paused workload already uses it (W49).
+        """
         stays = document.removed or document.paused or record.settled in (0, document.generation)
         told = None if stays or workload.spec.restart.once else settled_spec(document, record)
         spec = spec_of(told) if told is not None else None
@@ -130,22 +133,22 @@ class ContainerLevel:
             return None
         image = settled_image(record)
         if is_another(record) and image == spec.image:
-            # Its tag names another one by now, and nobody can tell any more what it was.
+            # The tag has moved, and the old image is unknown.
             return None
         return None if container_spec.render(spec, image, self._controller) == workload.rendered else spec
 
     def _desired(
         self, document: SpecDocument, workload: ContainerWorkload, settled: str, sight: ClusterSight
     ) -> Desired:
-        """`settled`: the fingerprint of the template that all followed last, empty where none is made of that."""
+        """Build the desired state. `settled` is the settled template's fingerprint, or "" if that is not used."""
         spec, one_each = workload.spec, container_spec.takes_one_each(workload.spec)
         lost = {e.source for e in sight.engines if e.lost}
         there = [s for s in workload.sources if s not in lost]
-        # A global one that has no engine wants one all the same: nothing of nothing would pass for ready.
+        # A global workload wants at least one replica, since 0 of 0 would count as ready.
         wanted = max(1, len(there)) if spec.mode == "global" else spec.count
         size = 0 if document.removed else wanted
         surge, unavailable = container_spec.room_to_roll(size, len(there), one_each, service_spec.updating_of(spec))
-        # What can't be done is in it, so that no container passes for what was asked for.
+        # Hash the refusal too, so that no existing container matches an unsupported spec.
         refused = container_spec.refusal(spec, sight.engines)
         fingerprint = self._fingerprint(spec, str(workload.rendered["Image"]), refused)
         return Desired(
@@ -155,7 +158,7 @@ class ContainerLevel:
             fingerprint=fingerprint,
             settled="" if settled == fingerprint else settled,
             max_surge=surge,
-            # Nobody is served by a job: old ones may all go at once.
+            # A job serves no traffic, so all old containers may stop at once.
             max_unavailable=size if spec.restart.once else unavailable,
             removed=document.removed,
             limits=replace(
@@ -164,7 +167,7 @@ class ContainerLevel:
                 # Docker has counted a health check's retries already (W37).
                 unhealthy_after_s=0.0,
                 restarts_max=max(1, spec.restart.attempts_max) if spec.restart.once else spec.restart.attempts_max,
-                # What ends before it was ever ready ends in a row.
+                # Exits before MinReady count as consecutive.
                 restart_window_s=inf
                 if spec.restart.once
                 else max(spec.restart.window_s, spec.updating.min_ready_s or 0.0),
@@ -177,7 +180,7 @@ class ContainerLevel:
             once=spec.restart.once,
             lasting_s=0.0 if spec.restart.once else lasting_s(spec.updating.min_ready_s),
             sources=workload.sources,
-            # A classic Swarm is one source, and its manager knows which of its engines has a port to give.
+            # A classic Swarm is one source, and its manager finds a node with a free port.
             per_source_max=int(one_each and sight.kind is not ClusterKind.CLASSIC),
         )
 
@@ -188,9 +191,9 @@ class ContainerLevel:
     async def _fixed(
         self, asked: SpecDocument, spec: WorkloadSpec, record: Record, sight: ClusterSight
     ) -> tuple[Record, str]:
-        """The digest is fixed once for a revision (W40); why it could not be, where nobody answers.
+        """Pin the image once per revision. Returns the record, and an error if no engine responds (W40).
 
-        Looked at again, it is the registry's word that counts: what was pulled once is held by all, and no news.
+        Resolving again asks the registry, since the engines still hold the previous pull.
         """
         if not is_due(asked, record, spec.image):
             return record, ""
@@ -211,8 +214,7 @@ class ContainerLevel:
     async def _made_for(
         self, sight: ClusterSight, held: Mapping[str, Image | None], before: Record, record: Record
     ) -> Record:
-        """The record with the platforms of a newer template's image. Each engine holds its own of one that came from no
-        registry."""
+        """Record the platforms of a newly pinned image. A locally built image may differ on each engine."""
         if before.image == record.image or sight.kind is ClusterKind.CLASSIC:
             return record
         built = [source for source, image in held.items() if image is not None and not image.digests]
@@ -227,7 +229,7 @@ class ContainerLevel:
         ask: Callable[[Engine], Awaitable[T]],
         patience_s: float | None,
     ) -> tuple[dict[str, T], str]:
-        """What each of these engines says that does, all asked at once; and what was wrong with one that did not."""
+        """Call the engines concurrently. Returns the successful responses and the last error."""
         errors = [f"no engine of cluster {sight.name} answers"]
         answers: dict[str, T] = {}
 
@@ -243,13 +245,13 @@ class ContainerLevel:
 
 
 def _least_ready_s(document: SpecDocument, spec: WorkloadSpec) -> float | None:
-    """What goes back proves itself as in any roll, also where nothing is left that would have to wait for it (W47)."""
+    """Return MinReady. An automatic rollback must prove stable even if no outdated replica waits for it (W47)."""
     asked_s = spec.updating.min_ready_s
     return PROVEN_S if asked_s is None and is_automatic(document) else asked_s
 
 
 def _nowhere(workload: ContainerWorkload, sight: ClusterSight) -> str:
-    """Constraints that no engine fulfils, once all have said what they are."""
+    """Report constraints that no engine satisfies, once all engines have responded."""
     if workload.sources or not all(e.heard for e in sight.engines):
         return ""
     return f"Constraints: no engine of cluster {sight.name} fulfils {', '.join(workload.spec.constraints)}"

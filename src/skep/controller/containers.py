@@ -1,4 +1,4 @@
-"""Containers of one workload on plain Engines: how they are seen, made, stopped and removed."""
+"""Observes, creates, stops and removes the containers of one workload on plain Engines."""
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
@@ -34,12 +34,14 @@ log = structlog.get_logger()
 
 @dataclass(frozen=True, slots=True)
 class ContainerWorkload:
-    """What a turn works with. `rendered` is the body without what tells one container from another.
+    """The inputs of one reconcile.
 
-    uid: this life of the workload's name; lives: those before it whose removal was not over. adopt: what bears the
-    name and came from any other life, or is nobody's, is taken over. sources: the engines that it may run on now.
-    settled: `rendered` of the template that all followed last, for what is made of that (planning/settled.py).
-    entries: what was under way when the turn began.
+    lives: UIDs of predecessors with the same name that are still being deleted.
+    adopt: take over foreign and unowned containers that have the workload's name.
+    rendered: the create request, without the values specific to one container.
+    sources: the eligible engines.
+    settled: like `rendered`, for the last template that all replicas followed.
+    entries: the actions in flight when the reconcile began.
     """
 
     spec: WorkloadSpec
@@ -56,8 +58,11 @@ class ContainerWorkload:
 
 @dataclass(frozen=True, slots=True)
 class _Marks:
-    """Whose a container is: its labels tell it, of one that was adopted the store (W20). `foreign`: nobody's yet.
-    `half`: it was given the name of a life that takes it over, and is not in the store."""
+    """A container's identity: from its labels, or from the store if it was adopted (W20).
+
+    foreign: its adoption is pending.
+    half: it was renamed for an adoption that is not in the store.
+    """
 
     slot: str
     uid: str
@@ -68,9 +73,11 @@ class _Marks:
 
 
 class ContainerActuator:
-    """Implements ports.Actuator for one workload spec. `found` are the containers of the last observation, for people;
-    `foreign` those that bear our names and come from another life of the workload: they are not touched. Nor are those
-    that bear its name and are nobody's, unless they are to be adopted: then they are among `found`."""
+    """Implements ports.Actuator for one workload spec.
+
+    `found` holds the last observed containers, including those to adopt, for status views. `foreign` holds containers
+    with the workload's name but another UID. Foreign and unowned containers are touched only to adopt them.
+    """
 
     def __init__(self, workload: ContainerWorkload, book: EngineBook, listings: Listings, adoptions: Adoptions) -> None:
         self.workload = self._workload = workload
@@ -78,29 +85,29 @@ class ContainerActuator:
         self.found: tuple[Found, ...] = ()
         self.foreign: tuple[Found, ...] = ()
         self._heirless: frozenset[str] = frozenset()
-        """Containers of lives that nobody keeps any more, and that are to be taken over."""
+        """IDs of orphaned containers to adopt."""
         self._vanished: frozenset[str] = frozenset()
-        """Adopted ones that are not there any more."""
+        """IDs of adopted containers that no longer exist."""
 
     __hash__ = None  # type: ignore[assignment]
 
     def __eq__(self, other: object) -> bool:
-        """Whether it acts on the same and shows the same, so that the older one can stay."""
+        """Compare workloads and observations, so that the reconciler can reuse the older actuator."""
         if not isinstance(other, ContainerActuator) or self._listings is not other._listings:
             return False
         seen, known = (self.found, self.foreign, self._vanished), (other.found, other.foreign, other._vanished)
         return seen == known and self._workload == other._workload
 
     def sight(self) -> ClusterSight:
-        """What is known of the engines now."""
+        """Return the cached state of the engines."""
         return self._book.known(self._workload.cluster)
 
     def silences(self) -> dict[str, float]:
-        """For how long each engine that does not answer has been silent, in seconds."""
+        """Return how many seconds each unreachable engine has been unreachable."""
         return self._book.silences(self._workload.cluster)
 
     def losses(self) -> dict[str, float]:
-        """When each of them is to count as lost, on the clock of turns."""
+        """Return the monotonic time at which each unreachable engine counts as lost."""
         return self._book.losses(self._workload.cluster)
 
     async def observe(self, desired: Desired) -> Observed:
@@ -112,7 +119,7 @@ class ContainerActuator:
         own = [(f, marks) for f, marks in owned if self._is_ours(marks)]
         others = [(f, marks) for f, marks in owned if not self._is_ours(marks)]
         alive = [f for f, _ in own if container_spec.life_of(f.container) is not Life.DEAD]
-        # Who has all that is asked for leaves alone what turns up beside it.
+        # Adopt orphans only while replicas are missing.
         heirless = await self._nobodys(desired, others) if len(alive) < max(1, desired.size) else []
         self._heirless = frozenset(f.container.id for f, marks in heirless if marks.foreign)
         taken_over = {f.container.id for f, _ in heirless}
@@ -134,8 +141,10 @@ class ContainerActuator:
         return self._observed(listing, members, choice.unsure, left_alone(desired.key.name, left, choice.refused))
 
     async def _nobodys(self, desired: Desired, others: Sequence[tuple[Found, _Marks]]) -> list[tuple[Found, _Marks]]:
-        """Those of other lives that no living skep keeps, such as of a state that was lost, with the marks that they
-        are to get. What is as would be made now is current, though the key of its fingerprint is lost."""
+        """Return the containers that no running skep owns, each with the identity it gets on adoption.
+
+        The content decides whether a container is current, since the key of its fingerprint is lost.
+        """
         is_asked = self._adoptions.keepers is not None and self._workload.kind is not ClusterKind.CLASSIC
         if not is_asked or desired.removed:
             return []
@@ -153,13 +162,13 @@ class ContainerActuator:
         return marked
 
     async def _remember(self, desired: Desired, ended: Sequence[tuple[Found, _Marks]]) -> None:
-        """What has ended needs nobody's care, and is ours from now on. A dry run leaves no trace."""
+        """Adopt orphans that are not running, which needs no action. A dry run stores nothing."""
         for found, marks in ended if self._workload.uid else ():
             adopted = Adopted(found.container.id, found.source, marks.slot, marks.uid, marks.fingerprint)
             await self._adoptions.take(desired.key, adopted)
 
     async def _is_kept(self, desired: Desired, uid: str, source: str) -> bool:
-        """Whose engine does not answer is not robbed."""
+        """Whether a running skep owns the UID. Assumes so if the engine is unreachable."""
         assert self._adoptions.keepers is not None
         try:
             return await self._adoptions.keepers.is_kept(Question(uid, desired.generation), self._engine(source))
@@ -167,8 +176,7 @@ class ContainerActuator:
             return True
 
     async def _fingerprint_of(self, desired: Desired, found: Found) -> str:
-        """That of now for a container that was made of the same; empty for any other. What its image's tag names by now
-        counts for as little as in any other revision (W40)."""
+        """Return the current fingerprint if the container matches the spec, or "". A moved tag is ignored (W40)."""
         engine, workload, labels = self._engine(found.source), self._workload, found.container.labels
         name = str(workload.rendered["Image"])
         try:
@@ -199,14 +207,14 @@ class ContainerActuator:
         return _Marks(slot, self._workload.uid, desired.fingerprint, foreign=True)
 
     def _gone(self, listing: Listing, adopted: Mapping[str, Adopted]) -> frozenset[str]:
-        """Adopted ones that are nowhere; where anybody is silent nobody knows."""
+        """Return the adopted containers that no longer exist. Empty unless every engine was listed."""
         if listing.silent or listing.unlisted or listing.lost:
             return frozenset()
         sources, there = {e.source for e in self.sight().engines}, {f.container.id for f in listing.found}
         return frozenset(a.id for a in adopted.values() if a.source in sources and a.id not in there)
 
     def _observed(self, listing: Listing, members: Iterable[Member], unsure: frozenset[str], beside: str) -> Observed:
-        """`unsure`: where nobody knows yet whether what is there is to be adopted."""
+        """Build the observation. `unsure` names the engines whose adoption candidates could not be checked."""
         return Observed(
             members=tuple(members),
             silent=listing.silent,
@@ -218,14 +226,14 @@ class ContainerActuator:
         )
 
     def _is_ours(self, marks: _Marks) -> bool:
-        """W21, W22: what bears the name of this life, and is not in the store, is still being taken over."""
+        """Whether this workload owns the container. A half-finished adoption does not count (W21, W22)."""
         is_coming = marks.half and marks.uid == self._workload.uid
         return not is_coming and marks.uid in (self._workload.uid, *self._workload.lives)
 
     def _member(self, found: Found, marks: _Marks) -> Member:
-        """One of an earlier life, or where the constraints do not let it be, is outdated: labels never change.
+        """Convert a container for the planner. It is outdated if it has another UID or violates the constraints.
 
-        What has ended is so on a silent engine too (W7): nobody but us would start it again.
+        An exited container stays exited while its engine is unreachable, since only skep would restart it (W7).
         """
         container, workload = found.container, self._workload
         fits = marks.uid == workload.uid and found.source in workload.sources
@@ -248,10 +256,10 @@ class ContainerActuator:
             detail=container_spec.detail_of(container),
         )
 
-    # --- acts ----------------------------------------------------------------------------------------------------
+    # --- Actions
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
-        """Make and start one (W26): what an earlier try of this very entry has made is found by its name."""
+        """Create and start a container. A retry finds the earlier attempt's container by its name (W26)."""
         self._refuse_beside_others()
         engine, resumed = self._engine(entry.source), entry.phase is not Phase.BEGUN
         await advance(Phase.PROVISION)
@@ -262,14 +270,14 @@ class ContainerActuator:
         self._listings.made(entry.source, container)
         log.info("created a container", key=str(desired.key), container=container.id, engine=entry.source)
         await advance(Phase.CREATED)
-        # W27: one that was started before is not started again, even if it has ended since.
+        # Never start a container twice, even if it has exited (W27).
         if container.state == "created":
             await self._begin(engine, entry.source, container.id)
         if self._vanished:
             await self._adoptions.release(desired.key, self._vanished)
 
     def _refuse_beside_others(self) -> None:
-        """The first container of a workload is not made beside those that somebody left under its name."""
+        """Refuse to create the first container while another workload's containers use the name."""
         if self.foreign and not self.found:
             places = ", ".join(sorted({f.source for f in self.foreign}))
             name = self._workload.spec.name
@@ -279,7 +287,7 @@ class ContainerActuator:
             )
 
     async def _found(self, engine: Engine, entry: Entry) -> Container | None:
-        """What bears the name of this creation, if this creation made it; a foreign one is never touched (W25)."""
+        """Return the container of an earlier attempt. Raises RejectedError if a foreign one has the name (W25)."""
         name = self._name(entry)
         found = await engine.container(name)
         if found is not None and found.labels.get(container_spec.REQUEST_LABEL) != entry.request:
@@ -287,7 +295,7 @@ class ContainerActuator:
         return found
 
     async def _created(self, engine: Engine, desired: Desired, entry: Entry) -> Container:
-        """What was made, or what the engine turns out to have made already."""
+        """Create the container, or return it if the engine has already created it."""
         body = await self._placed(engine, self._body(desired, entry), entry.slot or "")
         try:
             id = await self._with_image(engine, self._name(entry), body)
@@ -308,7 +316,7 @@ class ContainerActuator:
         return container_spec.name_of(self._workload.spec.name, entry.slot or "", entry.request)
 
     def _body(self, desired: Desired, entry: Entry) -> dict[str, Json]:
-        """Of the template that the entry was written down for."""
+        """Build the create request from the template that the entry was planned with."""
         workload = self._workload
         rendered, fingerprint = workload.rendered, desired.fingerprint
         if desired.settled and entry.fingerprint == desired.settled:
@@ -316,7 +324,7 @@ class ContainerActuator:
         return container_spec.labelled(rendered, workload.uid, entry.slot or "", entry.request, fingerprint)
 
     async def _placed(self, engine: Engine, body: dict[str, Json], slot: str) -> dict[str, Json]:
-        """With its placeholders filled. A classic Swarm manager has not chosen the node yet."""
+        """Fill in the placeholders. On a classic Swarm, the node is not known yet."""
         values = {placeholders.WORKLOAD: self._workload.spec.name, placeholders.NUMBER: slot}
         if self._workload.kind is not ClusterKind.CLASSIC and container_spec.asks_for_node(body):
             info = await engine.info()
@@ -324,7 +332,7 @@ class ContainerActuator:
         return container_spec.placed(body, values)
 
     async def _with_image(self, engine: Engine, name: str, body: dict[str, Json]) -> str:
-        """An image that is missing is fetched once; what else the engine may miss (a network) is its refusal."""
+        """Create the container, pulling a missing image once. Anything else missing, such as a network, is an error."""
         image = str(body["Image"])
         try:
             return await engine.create_container(name, body)
@@ -335,7 +343,7 @@ class ContainerActuator:
         return await engine.create_container(name, body)
 
     async def _begin(self, engine: Engine, source: str, container: str) -> None:
-        """One that can't be started is not left behind (F3)."""
+        """Start a new container, and remove it if the start is rejected (F3)."""
         try:
             await self._start(engine, source, container)
         except (RejectedError, NotFoundError, ConflictError) as error:
@@ -344,7 +352,7 @@ class ContainerActuator:
             raise RejectedError(str(error)) from error
 
     async def _start(self, engine: Engine, source: str, container: str) -> None:
-        """An engine answers 500 to much that it refuses: what was not started then, it will not start (W26)."""
+        """Start a container. Engines report many rejections as 500, so inspect it after that error (W26)."""
         try:
             await engine.start_container(container)
         except NotFoundError as error:
@@ -367,8 +375,10 @@ class ContainerActuator:
         raise BugError("a container is never changed in place")
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
-        """W20, W21: it is looked at once more, written down, and runs on. One of an earlier life bears from then on a
-        name that tells whose it is, for who kept it before and comes back."""
+        """Check the container again and store it as ours, without a restart (W20, W21).
+
+        An orphan is also renamed, so that its previous owner sees the adoption if it returns.
+        """
         uid = self._workload.uid
         if member.id in self._heirless:
             engine = self._engine(member.source)
@@ -382,7 +392,7 @@ class ContainerActuator:
         log.info("adopted a container", key=str(desired.key), container=member.id, engine=member.source)
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
-        """DRAIN lets it end in its own time first; what is not there any more is success (W12, W29)."""
+        """Remove a container, after a graceful stop for DRAIN. A missing container counts as removed (W12, W29)."""
         source = member.source or entry.source
         engine = self._engine(source)
         if entry.kind is ActionKind.DRAIN and entry.phase is not Phase.DESTROYED:
@@ -397,7 +407,7 @@ class ContainerActuator:
         log.info("removed a container", key=str(desired.key), container=member.id, engine=source)
 
     def _engine(self, source: str) -> Engine:
-        """The engine to act on. Whether it answers, its next listing tells: an act fails for many reasons."""
+        """Return the engine to act on. Listings decide its reachability, since actions fail for many reasons."""
         if not source:
             raise NotReadyError(f"the container's engine in cluster {self._workload.cluster} is not known yet")
         return self._book.engine(self._workload.cluster, source)
@@ -417,8 +427,7 @@ def _marks_of(container: Container, adopted: Mapping[str, Adopted]) -> _Marks:
 
 
 def _not_shown(container: str, source: str) -> NotReadyError:
-    """W26, on a manager that answers from its memory (semantics.md 5.4): what it does not know may be there, and a
-    second one of the same name could land on another engine."""
+    """Wait for a classic Swarm's cache: an early retry could create a duplicate on another engine (W26)."""
     return NotReadyError(f"cannot tell yet whether {container} exists; waiting for {source} to refresh its list")
 
 

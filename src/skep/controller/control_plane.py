@@ -1,6 +1,11 @@
-"""The core put together: what the server's requests are answered with, and the controllers that do the work.
+"""The control plane: wires the controller's parts together and answers the API's requests.
 
-Everything outside comes in as a port, so that the simulation runs this very object.
+A request to change an object goes to `commands.py`, which stores the spec and wakes the object's worker (`worker.py`).
+The worker calls the reconciler (`reconciler.py`), which acts through a backend (`backend.py`). Status requests are
+answered from the last reconcile (`views.py`).
+
+All I/O goes through ports, so the simulation runs this same code. Rule numbers in this package, such as W2 or N15,
+refer to docs/reference/semantics.md.
 """
 
 import asyncio
@@ -52,16 +57,17 @@ from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
 
 FRESH_S = 1.0
-"""architecture.md: a describe takes a fresh observation if the last is older than a second."""
+"""A request for fresh status triggers a reconcile if the last observation is older than this."""
 
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Settings of the core. Times in seconds, see settings.py for their reasons.
+    """Settings of the control plane. `settings/table.py` explains the defaults.
 
-    call_limit: calls at once to one engine. burst: machines of a group that are made or removed at once where they join
-    no Swarm and this host has only to ask for them (W8). classic_age_s: how old may be what a classic Swarm
-    manager tells. own_machine: the logical ID of the machine that this runs on.
+    call_limit: concurrent calls to one engine.
+    burst: concurrent creates or destroys in a group whose machines run elsewhere and join no Swarm (W8).
+    classic_age_s: maximum age of a classic Swarm manager's cache.
+    own_machine: logical ID of the machine that skep runs on.
     """
 
     controller: str = "skep"
@@ -79,10 +85,12 @@ class Options:
 
 @dataclass(frozen=True, slots=True)
 class World:
-    """Everything outside, as ports. `watched`: the instance plugins whose streams of changes wake groups.
+    """The external dependencies of the control plane.
 
-    `static` are the clusters of the settings, `clusters` those and the ones that groups form. `mark_of_login` tells
-    when this host was logged in anew to an image's registry.
+    watched: instance plugins whose event streams wake groups.
+    static: clusters defined in the settings.
+    clusters: static clusters, and clusters formed by manager groups.
+    mark_of_login: detects a new login of this host to an image's registry.
     """
 
     store: Store
@@ -99,7 +107,7 @@ class World:
 
 
 class Core:
-    """One controller process. `run` acts; the other methods may be called before and while it runs."""
+    """One skep controller. `run` reconciles; the other public methods serve requests."""
 
     def __init__(self, world: World, options: Options) -> None:
         self._world, self._options = world, options
@@ -129,9 +137,10 @@ class Core:
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
-        """Take the term and act under it until cancelled. StaleTermError when another has taken over.
+        """Acquire a leadership term and reconcile until cancelled.
 
-        RefusedError where a cluster of the settings has the name of one that a stored group forms.
+        Raises StaleTermError if another controller takes over, and RefusedError if the settings and a stored manager
+        group define the same cluster.
         """
         await self._refuse_two_of_a_name()
         term = await self._world.store.acquire(holder)
@@ -157,11 +166,11 @@ class Core:
             )
 
     async def _formed(self) -> frozenset[str]:
-        """The clusters that manager groups form."""
+        """Return the clusters that manager groups form."""
         return self._topology.formed(await self._catalog.list(Kind.GROUP))
 
     async def _lives(self) -> frozenset[str]:
-        """Of all names that this skep keeps."""
+        """Return the UIDs of all managed objects, including predecessors that are still being deleted."""
         return frozenset(uid for d in await self._catalog.list() for uid in (d.uid, *d.lives))
 
     def _made_in(self, key: Key) -> str:
@@ -231,7 +240,7 @@ class Core:
     def _keys_on(self, cluster: str) -> tuple[Key, ...]:
         return tuple(key for reconciler in self._reconcilers.values() for key in reconciler.keys_on(cluster))
 
-    # --- requests --------------------------------------------------------------------------------------------
+    # --- Requests
 
     def is_ready(self) -> bool:
         return self.ready.is_set()
@@ -239,11 +248,11 @@ class Core:
     async def apply(
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
     ) -> tuple[ChangeView, ...]:
-        """The events are written by the turns that this begins: who submits waits for the disk once, for the spec."""
+        """Store the specs. The next reconcile flushes the events, so the caller waits for only one disk write."""
         return await self._begun_anew(await self._intake.apply(files, who, options))
 
     async def _begun_anew(self, changes: tuple[ChangeView, ...]) -> tuple[ChangeView, ...]:
-        """A record that can't be read stops its key until somebody asks for that again."""
+        """Reset unreadable records of the changed objects. Such a record blocks its object until the next change."""
         for change in changes:
             if self._records is not None and change.change != "unchanged":
                 await self._records.mend(Key.parse(change.key))
@@ -283,9 +292,9 @@ class Core:
         )
 
     async def take(self, spec: GroupSpec, who: str, *, pretend: bool) -> None:
-        """Accept a group whose plugins have been asked already; if it is pretended, only say what forbids it.
+        """Store a group that its plugins have already validated. With `pretend`, only run the admission checks.
 
-        What failed is tried at once, also when the spec is the one that failed (semantics.md W38, F5).
+        Failed actions are retried at once, even if the spec is unchanged (W38, F5).
         """
         if pretend:
             await self._harm.refuse([spec])
@@ -336,7 +345,7 @@ class Core:
         return change
 
     def _running(self, kind: Kind) -> Reconciler:
-        """The reconciler of a kind; UnavailableError in the moments before the term begins."""
+        """Return the reconciler of a kind. Raises UnavailableError during startup."""
         if kind not in self._reconcilers:
             raise UnavailableError("skep is starting; try again in a moment")
         return self._reconcilers[kind]
@@ -371,7 +380,7 @@ class Core:
         return await described(view, seen, record, self._now())
 
     def _seen(self, key: Key) -> Seen | None:
-        """The last look; None before there was one."""
+        """Return the result of the last reconcile, or None before the first."""
         return self._reconcilers[key.kind].seen(key) if key.kind in self._reconcilers else None
 
     def _awaits_apply(self, key: Key) -> bool:
@@ -387,13 +396,13 @@ class Core:
         return await self._kept().glance(key)
 
     def _kept(self) -> Records:
-        """UnavailableError in the moments before the term begins."""
+        """Return the record store. Raises UnavailableError during startup."""
         if self._records is None:
             raise UnavailableError("skep is starting; try again in a moment")
         return self._records
 
     async def _refresh(self, *keys: Key) -> None:
-        """Wait a little for looks that are not older than a second; old ones are better than none."""
+        """Reconcile the keys whose observations are stale, and wait up to FRESH_S for the results."""
         clock = self._world.clock
         old = [key for key in keys if self._age_s(key) > FRESH_S]
         for key in old:
@@ -415,7 +424,7 @@ class Core:
         return shown_spec(spec, self._world.secrets.keyed_hash if hidden else None)
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
-        """Events after `since`, of one key where it is named; waits up to `wait_s` for the first one."""
+        """Return the events after `since`, optionally of one key. Waits up to `wait_s` for the first."""
         clock = self._world.clock
         deadline_s = clock.monotonic_s() + wait_s
         while not (found := self._journal.since(since, key)) and clock.monotonic_s() < deadline_s:
@@ -427,7 +436,7 @@ class Core:
         return tuple(await asyncio.gather(*(self._cluster_view(name) for name in names)))
 
     async def recover(self, cluster: str, manager: str, who: str, why: str = "", *, confirmed: bool) -> RecoveryView:
-        """UnavailableError before the term begins: another controller may act until then."""
+        """Recover a Swarm's quorum. Unavailable during startup, when another controller may still be acting."""
         self._kept()
         recovery = Recovery(self._world.clusters, self._world.engines)
         survivor = await recovery.survivor(cluster, manager)

@@ -1,5 +1,7 @@
-"""Which group of a Swarm may drain a machine now: one machine is away at a time, whatever group it is of (semantics.md
-N15). Told by the records, so that it holds after a crash as well."""
+"""Limits a Swarm to one drain at a time, across all of its groups.
+
+The decision uses the stored ledgers, so it survives a crash (N15).
+"""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -13,13 +15,12 @@ from skep.model.state import Desired, Entry, Ledger, Life, Member, Observed
 from skep.ports import Clock
 
 AFTER_DRAIN_S = 60.0
-"""What leaving the Swarm and destroying the machine may take besides the drain, until nobody waits for it any more."""
+"""Time allowed after a drain to leave the Swarm and destroy the machine. Other groups then stop waiting."""
 
 
 @dataclass(frozen=True, slots=True)
 class Share:
-    """`beside`: the other groups of its Swarm. `drain_wait_s`: for how long a node may be drained. Without a cluster it
-    shares none."""
+    """A group's Swarm, if any. `beside`: the other groups in it. `drain_wait_s`: the drain timeout."""
 
     cluster: str = ""
     beside: tuple[Key, ...] = ()
@@ -27,22 +28,22 @@ class Share:
 
 
 Look = Callable[[Key], tuple[Desired, Observed] | None]
-"""The last look at a key; None where there was none in this life of skep."""
+"""Returns a key's last observation, or None if this process has made none."""
 
 
 class Drains:
-    """Groups that share a Swarm decide one after the other, so that no two take a machine at the same moment."""
+    """Serialises planning among the groups of a Swarm, so that no two start a drain at once."""
 
     def __init__(self, records: Records, look: Look, clock: Clock) -> None:
         self._records, self._look, self._clock = records, look, clock
         self._turns: dict[str, asyncio.Lock] = {}
 
     def turn(self, share: Share) -> AbstractAsyncContextManager[None]:
-        """To be held from the decision until it is written down."""
+        """Return the lock to hold from planning until the plan is stored."""
         return self._turns.setdefault(share.cluster, asyncio.Lock()) if share.cluster else nullcontext()
 
     async def hold(self, share: Share) -> str:
-        """Why no machine of the key may be drained now; empty where one may."""
+        """Return why the group must not drain a machine now, or "" if it may."""
         away = [str(key) for key in share.beside if await self._is_away(key, share.drain_wait_s)]
         return (
             f"a machine of {', '.join(away)} is leaving or joining; only one machine of a Swarm is drained at a time"
@@ -59,8 +60,7 @@ class Drains:
 
 
 def is_awaited(desired: Desired, observed: Observed, ledger: Ledger, wall_s: float) -> bool:
-    """Whether one of its machines is missing that is being made, or is about to join. What takes longer than a machine
-    may take to start is waited for no more."""
+    """Whether a missing machine is being created or is joining, within its startup timeout."""
     if sum(m.healthy for m in observed.members) >= desired.size:
         return False
     startup_s = desired.limits.startup_s
@@ -73,6 +73,6 @@ def _joins(member: Member, startup_s: float) -> bool:
 
 
 def _is_under_way(ledger: Ledger, kind: ActionKind, wall_s: float, within_s: float) -> bool:
-    """A clock that was set back tells nothing: then nobody waits."""
+    """Whether an action of this kind began within `within_s`. False if the clock was set back."""
     entries: Sequence[Entry] = ledger.entries
     return any(e.kind is kind and 0 <= wall_s - e.began_s < within_s for e in entries)

@@ -1,4 +1,8 @@
-"""Engine health: reachable, unreachable, lost, partition."""
+"""Tracks the engines of static clusters: their kind, and whether they are reachable, unreachable or lost.
+
+Static clusters are defined in the settings. Their engines are probed on demand and rarely, since any successful call
+proves that an engine is reachable.
+"""
 
 import asyncio
 from collections import Counter
@@ -13,19 +17,21 @@ from skep.model.engine import ClusterKind, ClusterSight, EngineInfo, EngineState
 from skep.model.errors import NotFoundError, SkepError
 from skep.ports import Clock, Engine, Engines
 
-# --- When an engine that does not answer counts as lost (semantics.md W35), and when rather we are (W36).
+log = structlog.get_logger()
+
+# --- Lost engines and partitions
 
 PROBES_MIN = 3
 SILENCE_MIN_S = 30.0
-"""W35: an engine is lost after so many failed probes and so many seconds of silence, both."""
+"""An engine is lost once both limits are reached: failed probes and seconds unreachable (W35)."""
 
 SILENT_MAX_PERCENT = 55
-"""W36: where more of a cluster's engines than this are silent, our own network is the likelier fault."""
+"""If more of a cluster's engines are unreachable, skep assumes a network partition (W36)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Silence:
-    """One engine that does not answer now. `lost`: it was declared so before."""
+    """An unreachable engine. `lost`: it was already declared lost."""
 
     source: str
     failed_probes: int
@@ -35,7 +41,7 @@ class Silence:
 
 @dataclass(frozen=True, slots=True)
 class Brake:
-    """W36's, of one cluster. `let_go_s`: when it was `on` last, on the clock that silences are measured with."""
+    """While `on`, no engine of the cluster is declared lost. `let_go_s`: when it last turned off (W36)."""
 
     on: bool = False
     let_go_s: float = -inf
@@ -46,7 +52,7 @@ class Brake:
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """Who counts as lost now. `partitioned`: the brake holds somebody back. `brake` is for the next time."""
+    """The lost engines. `partitioned`: the brake prevented a loss. `brake` is the input for the next call."""
 
     lost: frozenset[str]
     partitioned: bool
@@ -54,13 +60,10 @@ class Loss:
 
 
 def judge(silences: Sequence[Silence], engines: int, brake: Brake, now_s: float) -> Loss:
-    """`silences` are of one cluster of `engines` engines, those that answer included in the number; `brake` is as it
-    was left the last time.
+    """Decide which unreachable engines are lost. `engines` is the size of the whole cluster.
 
-    Engines that have just fallen silent count for the brake as well: of those that a cut takes at the same moment
-    one is always the first to be due. And of those that come back at the same moment one is always the first to be
-    heard: once the brake is let go, everybody has the whole of W35's time from then on.
-    Those lost before stay lost until they answer.
+    A partition never affects all engines at exactly the same time. Newly unreachable engines therefore count towards
+    the brake, and all timeouts restart when it is released. A lost engine stays lost until it responds.
     """
     before = frozenset(s.source for s in silences if s.lost)
     due = frozenset(s.source for s in silences if _is_due(s, s.silent_s))
@@ -72,7 +75,7 @@ def judge(silences: Sequence[Silence], engines: int, brake: Brake, now_s: float)
 
 
 def due_s(silent_since_s: float, brake: Brake) -> float:
-    """When one that has been silent since then is to count as lost, if its probes fail too and most others answer."""
+    """Return when an unreachable engine counts as lost, provided that its probes fail and the brake is off."""
     return max(silent_since_s, brake.let_go_s) + SILENCE_MIN_S
 
 
@@ -80,38 +83,40 @@ def _is_due(silence: Silence, silent_s: float) -> bool:
     return silence.failed_probes >= PROBES_MIN and silent_s >= SILENCE_MIN_S
 
 
-# --- The clusters of the settings: which engines answer, what they are, and who is lost.
-#
-# Engines are asked when somebody wants to know, and rarely: a call that gets through tells as much as a question.
+# --- Probing
 
-log = structlog.get_logger()
 
 TRUST_S = 35.0
-"""What an engine is can change (`docker swarm init`), seldom: it is asked again after a little more than a resync.
-GET /info runs three programs on the engine's host."""
+"""Probe interval for a reachable engine, slightly longer than a resync.
+
+Its kind rarely changes (`docker swarm init`), and GET /info runs three programs on its host.
+"""
 
 PROBE_S = 3.0
-"""A silent engine is asked this often, so that W35's three probes are done when its 30 s are over."""
+"""Probe interval for an unreachable engine. PROBES_MIN probes must fit into SILENCE_MIN_S."""
 
 PROBE_TIMEOUT_S = 10.0
-"""One probe: three of them that hang take W35's 30 s."""
+"""Three probes that time out take SILENCE_MIN_S."""
 
 PATIENCE_S = 2.0
-"""Who wants to know waits so long for engines that answered so far or were never asked, and not at all for those that
-are silent already, or were asked longer ago: others go on without them."""
+"""How long callers wait for a recently started probe. They do not wait if the previous probe failed."""
 
 BEFALLEN_MAX = 1000
-"""So many containers that events told of are remembered for each engine: more than skep keeps on one."""
+"""Container events remembered per engine. This exceeds the containers that skep runs on one."""
 
 
 REASONS_MAX = 10
-"""Of one silence the log tells each reason once, and so many of them: some have a text that is never the same."""
+"""Maximum distinct errors logged per outage. Some error texts differ every time."""
 
 
 @dataclass(slots=True)
 class _Endpoint:
-    """`due_s`: when it may be asked again. `silent_since_s`, `failed_probes` and `reasons` are those of this silence.
-    `heard_s`: when a call that was no question got through last."""
+    """The probe state of one engine.
+
+    due_s: time of the next probe.
+    heard_s: time of the last successful call other than a probe.
+    silent_since_s, failed_probes, reasons: describe the current outage.
+    """
 
     state: EngineState
     due_s: float = float("-inf")
@@ -135,9 +140,9 @@ class _Cluster:
 
 
 class EngineBook:
-    """All clusters of the settings. `changed` is called with a cluster's name when what is known of it has changed.
+    """The engines of all static clusters. Calls `changed` with a cluster's name when its state changes.
 
-    Names and sources that are not there raise NotFoundError.
+    Unknown names and sources raise NotFoundError.
     """
 
     def __init__(
@@ -147,17 +152,16 @@ class EngineBook:
         self._clusters = {c.name: _Cluster(c.name, _endpoints(c)) for c in static}
 
     def names(self) -> tuple[str, ...]:
-        """In the order of the settings."""
+        """Return the cluster names in the order of the settings."""
         return tuple(self._clusters)
 
     def has(self, name: str) -> bool:
         return name in self._clusters
 
     async def sight(self, name: str) -> ClusterSight:
-        """What is known of a cluster, after those of its engines that are due were asked, all at once.
+        """Probe the engines that are due, concurrently, and return the cluster's state.
 
-        Many who want to know at the same moment share one question. What comes later than PATIENCE_S is told by
-        `changed`.
+        Concurrent callers share a probe. Results later than PATIENCE_S are reported through `changed`.
         """
         cluster = self._cluster(name)
         awaited = [task for e in cluster.endpoints.values() if (task := self._probe(cluster, e)) is not None]
@@ -166,7 +170,7 @@ class EngineBook:
         return self.known(name)
 
     def known(self, name: str) -> ClusterSight:
-        """The same without asking anybody."""
+        """Return the cluster's state without probing."""
         cluster = self._cluster(name)
         self._judge(cluster)
         return _sight(cluster)
@@ -175,7 +179,7 @@ class EngineBook:
         return self._engines.engine(self._endpoint(name, source).state.endpoint)
 
     def doubt(self, name: str, source: str, reason: str) -> None:
-        """A call of it failed, or its stream of events broke: it is silent until it has been asked."""
+        """Mark an engine unreachable after a failed call or a broken event stream."""
         cluster, endpoint = self._cluster(name), self._endpoint(name, source)
         if endpoint.silent_since_s is not None:
             return
@@ -184,25 +188,25 @@ class EngineBook:
         self._tell(cluster)
 
     def suspect(self, name: str, source: str) -> None:
-        """Something of it does not work: it is asked again before long, and trusted until then."""
+        """Schedule an early probe, without marking the engine unreachable."""
         endpoint = self._endpoint(name, source)
         endpoint.due_s = min(endpoint.due_s, endpoint.asked_s + PROBE_S)
 
     def befell(self, name: str, source: str, container: str) -> None:
-        """An event tells that something has happened to a container; a listing may still show it as it was."""
+        """Record a container event that listings may not reflect yet."""
         _remember(self._endpoint(name, source).befallen, container)
 
     def destroyed(self, name: str, source: str, container: str) -> None:
-        """An event tells that a container is gone; a listing may still show it."""
+        """Record a destroy event. Listings may still show the container."""
         self.befell(name, source, container)
         _remember(self._endpoint(name, source).destroyed, container)
 
     def is_destroyed(self, name: str, source: str, container: str) -> bool:
-        """Whether an event told so, not too many ago."""
+        """Whether a recent event reported the container as destroyed."""
         return container in self._endpoint(name, source).destroyed
 
     def take_befallen(self, name: str, source: str, among: Collection[str]) -> list[str]:
-        """Those of `among` that events told of since they were taken last: to be asked for one by one."""
+        """Return and clear the containers in `among` that had events. The caller inspects each."""
         befallen = self._endpoint(name, source).befallen
         taken = [container for container in befallen if container in among]
         for container in taken:
@@ -210,7 +214,7 @@ class EngineBook:
         return taken
 
     def heard(self, name: str, source: str) -> None:
-        """A call of it got through. What it is, an engine that was never asked says only when it is."""
+        """Record a successful call. An engine of unknown kind still needs a probe to become reachable."""
         cluster, endpoint = self._cluster(name), self._endpoint(name, source)
         endpoint.heard_s = self._clock.monotonic_s()
         if endpoint.silent_since_s is None or not endpoint.state.heard:
@@ -220,16 +224,16 @@ class EngineBook:
         self._tell(cluster)
 
     def now_s(self) -> float:
-        """On the clock that silences are measured with."""
+        """Return the monotonic time."""
         return self._clock.monotonic_s()
 
     def silences(self, name: str) -> dict[str, float]:
-        """For how many seconds each engine that does not answer has been silent, by source."""
+        """Return how many seconds each unreachable engine has been unreachable."""
         now_s, endpoints = self.now_s(), self._cluster(name).endpoints
         return {s: now_s - e.silent_since_s for s, e in endpoints.items() if e.silent_since_s is not None}
 
     def losses(self, name: str) -> dict[str, float]:
-        """When each of them is to count as lost, on the same clock."""
+        """Return the monotonic time at which each unreachable engine counts as lost."""
         cluster = self._cluster(name)
         since = {source: e.silent_since_s for source, e in cluster.endpoints.items()}
         return {source: due_s(since_s, cluster.brake) for source, since_s in since.items() if since_s is not None}
@@ -246,7 +250,7 @@ class EngineBook:
         return endpoints[source]
 
     def _probe(self, cluster: _Cluster, endpoint: _Endpoint) -> asyncio.Task[None] | None:
-        """The question under way, begun if it is due; None where nobody needs to wait for one."""
+        """Start a probe if one is due. Returns the running probe if the caller should wait for it."""
         known_silent, now_s = endpoint.failed_probes > 0, self._clock.monotonic_s()
         if endpoint.probe is None and now_s >= endpoint.due_s:
             endpoint.asked_s = now_s
@@ -270,7 +274,7 @@ class EngineBook:
         self._tell(cluster)
 
     def _failed(self, endpoint: _Endpoint, error: str) -> None:
-        """An engine that hangs is silent since it was asked, not since the question was given up."""
+        """Record a failed probe. The outage counts from the start of the probe, not from its timeout."""
         if endpoint.silent_since_s is None:
             self._fall_silent(endpoint, error, max(endpoint.asked_s, endpoint.heard_s))
         endpoint.failed_probes += 1
@@ -288,7 +292,7 @@ class EngineBook:
         endpoint.state = replace(endpoint.state, answers=True, lost=False, error="")
 
     def _judge(self, cluster: _Cluster) -> None:
-        """Time alone makes a silent engine a lost one."""
+        """Update which engines are lost. This changes with time, even without a probe."""
         now_s, endpoints = self._clock.monotonic_s(), cluster.endpoints
         silences = [
             Silence(source, e.failed_probes, now_s - e.silent_since_s, e.state.lost)
@@ -301,7 +305,7 @@ class EngineBook:
             endpoints[source].state = replace(endpoints[source].state, lost=True)
 
     def _tell(self, cluster: _Cluster) -> None:
-        """Wake those who live on the cluster if it is not what it was when they were told last; words do not count."""
+        """Call `changed` if the cluster's state has changed, ignoring error texts."""
         self._judge(cluster)
         seen = _sight(cluster)
         shown = replace(seen, engines=tuple(replace(e, error="") for e in seen.engines))
@@ -313,7 +317,7 @@ class EngineBook:
 
 
 def _give_reason(endpoint: _Endpoint, error: str) -> None:
-    """The log has it when it is a new one: an engine that restarts first hangs up, and then says what is wrong."""
+    """Set the engine's error, and log it if it is new. The first error of an outage may not show the cause."""
     endpoint.state = replace(endpoint.state, error=error)
     if error not in endpoint.reasons and len(endpoint.reasons) < REASONS_MAX:
         endpoint.reasons.add(error)
@@ -321,14 +325,14 @@ def _give_reason(endpoint: _Endpoint, error: str) -> None:
 
 
 def _remember(known: dict[str, None], container: str) -> None:
-    """As the newest; the oldest go when there are too many."""
+    """Add the container, and evict the oldest above the limit."""
     known[container] = None
     while len(known) > BEFALLEN_MAX:
         del known[next(iter(known))]
 
 
 def _endpoints(static: StaticCluster) -> dict[str, _Endpoint]:
-    """By source: the host of the URL where only one has it, else the URL."""
+    """Index the engines by source: the URL's host if that is unique, otherwise the whole URL."""
     urls = tuple(dict.fromkeys(static.endpoints))
     hosts = [urlsplit(url).hostname or url for url in urls]
     often = Counter(hosts)
@@ -337,7 +341,7 @@ def _endpoints(static: StaticCluster) -> dict[str, _Endpoint]:
 
 
 def _described(state: EngineState, info: EngineInfo) -> EngineState:
-    """A manager that has lost its quorum does not say which Swarm it manages: the one that it did before."""
+    """Apply a probe's result. A manager without a quorum reports no Swarm ID, so it keeps the previous one."""
     kind = kind_of(info)
     same = state.cluster_id if kind is ClusterKind.SWARM else ""
     return replace(
@@ -358,7 +362,7 @@ def _described(state: EngineState, info: EngineInfo) -> EngineState:
 
 
 def kind_of(info: EngineInfo) -> ClusterKind:
-    """What an engine says it is. One that joins, or whose Swarm is in trouble, can be used neither as one nor alone."""
+    """Classify an engine. One that is joining or in a Swarm error state counts as a worker, and is not used."""
     if info.classic:
         return ClusterKind.CLASSIC
     if info.swarm_state in ("", "inactive"):
@@ -373,9 +377,9 @@ def _sight(cluster: _Cluster) -> ClusterSight:
 
 
 def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:
-    """Managers decide for a Swarm; a worker beside them is one that was demoted, and is not asked for anything.
+    """Classify a cluster. Workers listed beside managers are assumed to be demoted, and are ignored.
 
-    Two classic managers are MIXED: whether they answer for the same engines can't be told.
+    Two classic managers are MIXED, because they may manage different engines.
     """
     kinds = [s.kind for s in states if s.kind is not ClusterKind.UNKNOWN]
     if not kinds:

@@ -1,4 +1,7 @@
-"""Event streams that wake keys."""
+"""Follows the event streams of engines and plugins, and wakes the affected keys.
+
+Events only reduce latency. The resync finds every change without them.
+"""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -16,13 +19,15 @@ from skep.planner.container_spec import OWNERS
 from skep.planner.service_spec import CONTROLLER_LABEL, STATE_LABEL, WORKLOAD_LABEL
 from skep.ports import Clock, Engine, InstancePlugin, Watchable, can
 
-# --- Wake-ups by key or by cluster, for those who know nothing of controllers.
+log = structlog.get_logger()
+
+# --- Wake-ups
 
 
 class Hub:
-    """Deaf until the controllers of a term are attached, which begin by looking at every key.
+    """Forwards wake-ups to the controllers. Ignores them while none is running: a start wakes every key anyway.
 
-    `changed` is set when what is known of any cluster has changed; who waits for it clears it before looking.
+    `changed` is set when any cluster changes. A waiter must clear it before reading the clusters.
     """
 
     def __init__(self) -> None:
@@ -44,58 +49,59 @@ class Hub:
             self._wake(key)
 
     def cluster_changed(self, cluster: str) -> None:
-        """What is known of a cluster has changed: for those who live on it, and for those who follow its engines."""
+        """Wake the cluster's keys, and update the set of event streams."""
         self.changed.set()
         self.wake_cluster(cluster)
 
 
 def _nobody(key: Key) -> None:
-    """Nobody works on keys now."""
+    """Ignore the wake-up."""
 
 
 def _no_keys(cluster: str) -> tuple[Key, ...]:
     return ()
 
 
-# --- Streams of changes that wake keys. They only make skep quick: the resync finds everything without them.
+# --- Event streams
 
-log = structlog.get_logger()
 
 RETRY_S = 1.0
-"""A stream that broke is opened again after a second."""
+"""Delay before a broken stream is reopened."""
 
 CHANGES = ("start", "die", "destroy", "pause", "unpause", "health_status", "rename")
-"""What can befall a container that a turn would act on. A health check that runs is told of too (exec_create, …), as
-often as it runs; and our own creations wake their keys by themselves."""
+"""Container events that need a reconcile.
+
+Health checks emit exec events on every run, and skep's own creations wake their keys directly, so both are left out.
+"""
 
 SWARM_CHANGES = ("create", "update", "remove")
-"""What can befall nodes and services. Networks of a manager are told of, too, whenever a task joins or leaves one."""
+"""Node and service events. This excludes the network events emitted when a task connects or disconnects."""
 
 Hear = Callable[[str, Engine], Awaitable[None]]
-"""Called with the name of a network that was made, and the engine that tells of it (keepers.py)."""
+"""Called with the name and engine of each new network, to answer probes (`ownership.py`)."""
 
 LISTED_LATE = frozenset({"die", "pause", "unpause"})
-"""The engine tells of these before its lists show them: a container's death only after its network and mounts are
-cleaned up (moby daemon/monitor.go, handleContainerExit). Inspecting the container waits for that."""
+"""Events that an engine emits before its listings reflect them.
+
+An exit is listed only after network and mounts are cleaned up (moby daemon/monitor.go, handleContainerExit). Inspecting
+the container waits for that.
+"""
 
 
 async def _deaf(network: str, engine: Engine) -> None:
-    """Nobody answers questions."""
+    """Ignore the probe."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stream:
-    """The events of one engine of a cluster, or, with an empty `source`, those of a Swarm through a manager of it."""
+    """Identifies an engine's event stream, or a Swarm's if `source` is empty."""
 
     cluster: str
     source: str = ""
 
 
 class Watch:
-    """One task for each instance plugin with a stream of changes, and one for each stream of a cluster.
-
-    Which streams there shall be is asked again when the hub says that a cluster has changed, and never by time.
-    """
+    """Runs one task per event stream. The set of streams is updated only when the hub reports a cluster change."""
 
     def __init__(
         self, hub: Hub, clusters: ClusterBook, engines: EngineBook, clock: Clock, controller: str, hear: Hear = _deaf
@@ -121,7 +127,7 @@ class Watch:
                 await self._hub.changed.wait()
 
     async def _wanted(self) -> set[Stream]:
-        """An engine that is silent has no stream, so that it gets a fresh one, and a look at all, when it is back."""
+        """Return the streams to follow. An unreachable engine gets a new stream, and a reconcile, when it returns."""
         wanted = set()
         for name in await self._clusters.names():
             sight = self._engines.known(name) if self._engines.has(name) else None
@@ -148,7 +154,7 @@ class Watch:
         await self._for_ever(follow)
 
     async def _swarm(self, cluster: str) -> None:
-        """The first event says that the stream is open: what happened before it is looked for."""
+        """Follow a Swarm. The initial `subscribed` event wakes all its keys, to catch up on missed changes."""
         engine = await self._clusters.manager(cluster)
         try:
             async for event in engine.events({"type": ["node", "service", "network"], "event": SWARM_CHANGES}):
@@ -163,7 +169,7 @@ class Watch:
             raise
 
     async def _engine(self, stream: Stream) -> None:
-        """One that can't be opened says less of its engine than one that broke: lists are still asked for (F8)."""
+        """Follow an engine. A broken stream marks it unreachable; failing to open one only schedules a probe (F8)."""
         wanted = {"type": ["container", "network"], "event": (*CHANGES, "create")}
         opened = False
         engine = self._engines.engine(stream.cluster, stream.source)
@@ -187,7 +193,7 @@ class Watch:
             raise
 
     async def _heard(self, event: EngineEvent, engine: Engine) -> None:
-        """A question that can't be answered now is asked again."""
+        """Answer an ownership probe. Errors are ignored, since the sender probes again."""
         if event.action == "create":
             with suppress(SkepError):
                 await self._hear(event.attributes.get("name", ""), engine)
@@ -199,8 +205,10 @@ class Watch:
             self._engines.destroyed(stream.cluster, stream.source, event.id)
 
     def _matters(self, event: EngineEvent) -> bool:
-        """A classic Swarm manager sends everything, whatever was asked for (semantics.md 5.4). What bears a workload's
-        name and is nobody's may have been adopted (W21)."""
+        """Whether the event concerns our container, or an unowned one that may be adopted (W21).
+
+        A classic Swarm ignores event filters (semantics.md 5.4).
+        """
         told = event.attributes
         ours = told.get(CONTROLLER_LABEL) == self._controller and WORKLOAD_LABEL in told
         known = STATE_LABEL in told and (ours or OWNERS.isdisjoint(told))

@@ -1,5 +1,7 @@
-"""What a service waits for of its cluster's groups: an image that they bring to their machines, and machines that come
-and go for a newer spec. A task that a drain ends fails the update that has just made it, and the Swarm pauses that."""
+"""Tells a service when to wait for its cluster's groups: while they load its image or change machines.
+
+If a drain stops a task that an update has just created, the Swarm counts a failure and pauses the update.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -17,18 +19,20 @@ from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
 STANDSTILL_S = 60.0
-"""A group that is not as its newest spec says, and does nothing for so long, is waited for no more: a machine that was
-made has joined by then, and what else it waits for may take for ever."""
+"""Services stop waiting for a group that has been idle for this long.
+
+A new machine has joined by then, and any other obstacle may be permanent.
+"""
 
 _MOVES = frozenset({ActionKind.CREATE, ActionKind.DRAIN, ActionKind.DESTROY})
 
 _FOR_PEOPLE = frozenset({NoteKind.ROLL_REFUSED, NoteKind.PAUSED})
-"""What only people end is not waited for at all."""
+"""Obstacles that only the user can clear. Services do not wait for these."""
 
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """How a key stands: the last look at it, what is on its books, and why its last turn failed."""
+    """A key's last observation, its record, and the error of its last reconcile."""
 
     seen: Seen | None
     record: Record
@@ -36,17 +40,17 @@ class Standing:
 
 
 class Surroundings(Protocol):
-    """Of the services of a cluster."""
+    """The reasons for a service to wait for its cluster's groups."""
 
     async def image_to_come(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
-        """Which groups of the cluster have machines that do not hold this image yet, in words; empty when all do."""
+        """Describe the groups that are still loading this image, or return ""."""
 
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
-        """Which groups of the cluster take their machines to a newer spec, or drain any, in words; empty when none."""
+        """Describe the groups that are draining machines or changing them for a new spec, or return ""."""
 
 
 class Groups:
-    """Implements Surroundings. `standing` is asked for every group of the cluster, in each turn that waits."""
+    """Implements Surroundings. Each check calls `standing` for the groups of the cluster."""
 
     def __init__(self, topology: Topology, standing: Callable[[Key], Awaitable[Standing]], clock: Clock) -> None:
         self._topology, self._standing, self._clock = topology, standing, clock
@@ -72,7 +76,7 @@ class Groups:
         return seen is None or any(f"image {image}" in member.drift for member in seen.observed.members)
 
     async def _is_moving(self, document: SpecDocument) -> bool:
-        """Told by what was accepted and what is on the books: both keys may have their turns at the same moment."""
+        """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""
         standing = await self._standing(document.key)
         under_way = {e.kind for e in standing.record.ledger.entries}
         if standing.record.settled == document.generation:
@@ -86,7 +90,7 @@ class Groups:
         return not is_for_people and self._idle_s(document) < STANDSTILL_S
 
     def _idle_s(self, document: SpecDocument) -> float:
-        """Since it was first found to do nothing for this generation."""
+        """Return how long the group has been idle in this generation."""
         now_s = self._clock.monotonic_s()
         generation, since_s = self._idle.get(document.key, (0, now_s))
         if generation != document.generation:
@@ -96,14 +100,13 @@ class Groups:
 
 
 def _seen_of(document: SpecDocument, standing: Standing) -> Seen | None:
-    """The last look, if it was for the newest generation."""
+    """Return the last observation, if it is of the newest generation."""
     seen = standing.seen
     return seen if seen is not None and seen.desired.generation == document.generation else None
 
 
 def is_newer(document: SpecDocument, record: Record) -> bool:
-    """Whether more than its count differs from what all its members followed last. What was never there is not newer,
-    nor is what was rolled back."""
+    """Whether the template differs from the settled one. False for a new workload and after a rollback."""
     if document.removed or not record.settled:
         return False
     if record.settled == document.generation or is_another(record):

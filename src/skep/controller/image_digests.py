@@ -1,4 +1,4 @@
-"""Which image a tag was fixed to for a revision, and when it is looked at again (semantics.md W40)."""
+"""Pins the image tag of a revision to a digest, and decides when to resolve it again (W40)."""
 
 import asyncio
 from collections.abc import Sequence
@@ -12,26 +12,24 @@ from skep.ports import Engine
 from skep.store.documents import SpecDocument
 
 HELD_PATIENCE_S = 5.0
-"""How long a registry may take for an image that the manager holds and that came from none. Where no name server
-answers, as on sites without internet, the engine would ask for 20 s."""
+"""Registry timeout for an image that was built or loaded locally. Without DNS, the engine would wait 20 s."""
 
 
 def is_awaited(document: SpecDocument, record: Record) -> bool:
-    """Whether it was asked to look at the tag again, and nobody has yet. A crash in between forgets neither."""
+    """Whether a request to resolve the tag again is pending. The request survives a crash."""
     return document.resolve > record.resolved
 
 
 def is_due(document: SpecDocument, record: Record, image: str) -> bool:
-    """Whether the tag is to be looked at now. While it is paused, what was asked for waits like a new template."""
+    """Whether to resolve the tag now. A request to resolve it again waits while rollouts are paused."""
     return record.image_spec != image or (document.paused is None and is_awaited(document, record))
 
 
 def fixed(document: SpecDocument, record: Record, image: str, told: str | None, held: Sequence[Image]) -> Record:
-    """The record with what the tag `image` names now.
+    """Return the record with the tag `image` pinned.
 
-    told: by digest, as a registry says or those agree that hold it; without one, the tag itself is what containers are
-    made of. Looked at again, an image that no registry knows and that was built anew is fixed by its ID, if all that
-    hold one hold the same. What nobody can tell stays as it was.
+    `told` is the digest reference from a registry or the engines. Without one, containers use the tag itself. When
+    resolved again, a rebuilt local image is pinned by its ID if all copies in `held` agree. Otherwise the pin stays.
     """
     ids = {one.id for one in held}
     id = ids.pop() if len(ids) == 1 else ""
@@ -47,9 +45,9 @@ def fixed(document: SpecDocument, record: Record, image: str, told: str | None, 
 
 
 async def fixed_on_swarm(document: SpecDocument, record: Record, image: str, manager: Engine | None) -> Record:
-    """In the first turn that can ask a manager, which asks the registry. It tells what it holds itself, too.
+    """Pin the image through a manager, if one is reachable. It checks the registry and its local images.
 
-    While it is paused, the image stays that of the template that the Swarm carries to its end (W49).
+    While paused, the image stays that of the update that the Swarm is finishing (W49).
     """
     if document.paused is None or is_automatic(document) or record.image_spec != image:
         record = fixed_again(document, record, image) or record
@@ -65,7 +63,7 @@ async def fixed_on_swarm(document: SpecDocument, record: Record, image: str, man
     done = fixed(document, record, image, told, [held] if held else [])
     if done.image == record.image:
         return done
-    # Where no registry answered, none is waited for again.
+    # Do not wait again for a registry that did not respond.
     platforms = await _platforms(manager, done.image) if told or is_brought else ()
     return replace(done, platforms=platforms)
 
@@ -79,14 +77,14 @@ async def _platforms(manager: Engine, image: str) -> tuple[str, ...]:
 
 
 def goes_back(document: SpecDocument) -> bool:
-    """Whether what it follows is an older template, whose image is to be the very same again (W40)."""
+    """Whether the workload follows an earlier template, which must keep its pinned image (W40)."""
     return document.paused is not None or is_automatic(document)
 
 
 def fixed_again(document: SpecDocument, record: Record, image: str) -> Record | None:
-    """The record with the image as it was fixed when all members followed it; None where nobody goes back to that.
+    """Return the record with the settled image pinned again, or None if the workload does not return to it.
 
-    If the tag was looked at again since then, that was for the template that waits: it will be once more.
+    If the tag was resolved for the paused template, it is resolved again on resume.
     """
     if not goes_back(document) or record.settled_image_spec != image:
         return None
@@ -103,22 +101,20 @@ def fixed_again(document: SpecDocument, record: Record, image: str) -> Record | 
 
 
 def settled_image(record: Record) -> str:
-    """The image as it was when all members followed it. What had no digest was known by its tag: that may name another
-    one by now, if it was looked at again."""
+    """Return the settled image. An image without a digest is named by its ID if its tag has moved."""
     is_moved = is_another(record) and record.settled_image == record.settled_image_spec
     return record.settled_image_id if is_moved and record.settled_image_id else record.settled_image
 
 
 def is_another(record: Record) -> bool:
-    """Whether the tag that all members followed names another image now that it was looked at again."""
+    """Whether the settled tag has since been resolved to another image."""
     return record.image_spec == record.settled_image_spec and record.image != record.settled_image
 
 
 def image_held(image: str, held: Sequence[Image]) -> str:
-    """The name that all engines can be given at once, as far as what they hold tells; empty where a registry must.
+    """Derive a reference for all engines from their local images. Returns "" if a registry must decide.
 
-    `name:tag@sha256:…` if all that hold it hold the same and can say which. One that was built or loaded has no digest,
-    and must be found by its tag.
+    The result is `name:tag@sha256:…` if all copies agree. A built or loaded image has no digest, and keeps its tag.
     """
     if "@" in image:
         return image

@@ -1,6 +1,6 @@
-"""Rotation of join tokens: a token that machines were given is worth nothing once they have joined.
+"""Rotates join tokens after machines have used them.
 
-Only tokens of Swarms that skep formed are rotated. In a Swarm of the settings others may count on theirs.
+Only Swarms that skep formed are affected. Other tools may depend on the tokens of a static cluster.
 """
 
 import asyncio
@@ -18,14 +18,14 @@ from skep.ports import Clock
 log = structlog.get_logger()
 
 QUIET_S = 75.0
-"""Tokens are rotated once no machine has been joining for so long: each group of a cluster is looked at twice in it."""
+"""Tokens are rotated after this long without a joining machine. It spans two resyncs of every group."""
 
 AGE_MAX_S = 3600.0
-"""After so long they are rotated even if a machine that has one has not joined."""
+"""Tokens are rotated after this long even if a machine has not joined yet."""
 
 
 class TokenRotation:
-    """Which clusters have given out tokens stands in their documents, so that a restart forgets none."""
+    """Rotates issued tokens. The cluster's document lists their roles, so a pending rotation survives a restart."""
 
     def __init__(self, clusters: ClusterBook, clock: Clock) -> None:
         self._clusters, self._clock = clusters, clock
@@ -36,7 +36,7 @@ class TokenRotation:
 
     @asynccontextmanager
     async def in_use(self, cluster: str) -> AsyncIterator[None]:
-        """No token of this cluster is rotated between its reading and the end of the creation that needs it."""
+        """Block rotation while a machine is being created with a token."""
         async with self._locks[cluster]:
             self._joining[cluster] += 1
         try:

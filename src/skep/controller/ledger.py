@@ -1,4 +1,8 @@
-"""Actions in flight, failures."""
+"""Updates a key's ledger: its actions in flight, failures and back-off. No I/O.
+
+An entry is stored before its action starts. It stays until the action has finished and a later listing confirms the
+result. A crash or a stale listing therefore causes no duplicates (W13-W17).
+"""
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
@@ -35,24 +39,22 @@ from skep.planner.restarts import (
 )
 from skep.planner.service_spec import LEFT_SO
 
-# --- What is remembered of an error, and shown for as long as it is what holds something up.
-
 MESSAGE_MAX = 1000
-"""Characters."""
+"""Maximum characters of a stored error."""
 
 
 def remembered(error: Exception | None) -> str:
-    """Its text in bounds; empty for none."""
+    """Return the error's shortened text, or "" for None."""
     return shortened(str(error or ""), MESSAGE_MAX)
 
 
-# --- What is on the books of a key: what failed and what went well, after what was seen of it. Pure functions.
+# --- Failures
 
 NOT_READY_RETRY_S = 1.0
-"""What only waits for something else is looked at again after a second, without counting as a failure."""
+"""Retry delay for an action that waits for a dependency. Waiting does not count as a failure."""
 
 TRIES_MAX = 5
-"""W34: a source that left so many tries of one creation without an answer is given up for it, if there are others."""
+"""Unanswered attempts after which a creation moves to another engine, if one is usable (W34)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +68,7 @@ class Outcome:
 
 @dataclass(frozen=True, slots=True)
 class Sight:
-    """An observation, when it was begun, and what was running or had ended by then."""
+    """An observation, its start time, and the actions that were running or finished at that time."""
 
     desired: Desired
     observed: Observed
@@ -76,14 +78,14 @@ class Sight:
 
 
 def is_blind(sight: Sight) -> bool:
-    """Whether nobody answers."""
+    """Whether the listing failed completely."""
     return EVERYTHING in sight.observed.silent
 
 
 def subject(entry: Entry, desired: Desired) -> str:
-    """What a failure is counted for: the member, the slot to be filled, or all cattle alike.
+    """Return the subject that a failure is counted for: the member, the slot, or "" for the whole key.
 
-    A creation of a numbered member fails on its source.
+    A failure to create a container is counted for its engine.
     """
     if desired.numbered and entry.kind is ActionKind.CREATE:
         return entry.source
@@ -91,7 +93,7 @@ def subject(entry: Entry, desired: Desired) -> str:
 
 
 class Listing:
-    """What was seen, by what it is looked up by."""
+    """Indexes over an observation."""
 
     def __init__(self, observed: Observed, ledger: Ledger) -> None:
         leaving = {e.member for e in ledger.entries if e.kind in REMOVALS}
@@ -100,18 +102,18 @@ class Listing:
         self.unmarked = frozenset(m.slot for m in observed.members if not m.request)
         """Slots of members that carry no request."""
         self.made = {m.request: m for m in reversed(observed.members) if m.request and m.life is not Life.GONE}
-        """What a creation has made so far; a machine may be there and its Init not through."""
+        """Members by the request that created them. A machine may exist before its Init has finished."""
         staying = [m for m in observed.members if m.life not in ENDED and m.id not in leaving]
         self.active, self.coming = len(staying), frozenset(m.request for m in staying)
-        """How many there are, or will be when the creations have ended that stay on the books; and whose."""
+        """The number of members that stay, and their requests. `settle` adds pending creations to the number."""
 
 
 _NONE = Failure("", ActionKind.CREATE, 0, 0.0, "")
-"""Of what has not failed."""
+"""Placeholder for no failure."""
 
 
 class Books:
-    """What failed and what went well, while a ledger is being settled."""
+    """Counts failures and successes while a ledger is being settled."""
 
     def __init__(self, sight: Sight, ledger: Ledger, now_s: float, unit: float) -> None:
         self._sight, self._ledger, self._unit = sight, ledger, unit
@@ -135,7 +137,7 @@ class Books:
         elif self._sight.desired.numbered and entry.kind is ActionKind.START:
             self._remember_start(entry, outcome.error)
         elif entry.kind is ActionKind.START:
-            # W30: a start counts until the member is healthy, so that one that dies again and again is not hammered.
+            # A start counts as failed until the member is healthy, so that a crash loop backs off (W30).
             self._failed(key, start_delay_s, outcome.error)
         elif outcome.error is None and not (kept := self._kept_otherwise(entry)):
             self.failures.pop(key, None)
@@ -143,8 +145,7 @@ class Books:
             self._failed(key, create_delay_s, outcome.error or RejectedError(kept))
 
     def _kept_otherwise(self, entry: Entry) -> str:
-        """What a cluster keeps otherwise than it was sent just now: the same once more would change nothing, so that it
-        waits like a failure. Empty where all came back as it was sent."""
+        """Describe drift that remains right after an update. Repeating the update is futile, so it backs off."""
         member = self.listing.by_id.get(entry.member)
         if entry.kind is not ActionKind.UPDATE or member is None or not self._sight.desired.in_place:
             return ""
@@ -166,8 +167,11 @@ class Books:
         self.failures[key] = Failure(*key, count, retry_s, remembered(error), request, refused=is_refused)
 
     def _remember_numbered(self, entry: Entry, error: Exception | None) -> None:
-        """W10, W33: a refusal holds up the whole key, and puts its source behind the others. Silence says nothing of
-        the spec: only its source waits, and `counted` names the request that it left without an answer (W26)."""
+        """Record the outcome of creating a container.
+
+        A rejection backs off the whole key and lowers the engine's priority (W10, W33). A missing response backs off
+        only the engine, and `counted` names the unanswered request (W26).
+        """
         on_key, on_source = ("", ActionKind.CREATE), (entry.source, ActionKind.CREATE)
         is_old = is_settled(self._sight.desired, entry)
         if error is None:
@@ -189,15 +193,14 @@ class Books:
         self.failures[on_key] = replace(self.failures[on_key], settled=was_old or is_old)
 
     def _made(self, on_key: tuple[str, ActionKind], on_source: tuple[str, ActionKind], is_old: bool) -> None:
-        """What could be made of the settled template says nothing of the new one, which waits on for its time."""
+        """Clear failures after a creation. Success with the settled template keeps the new template's back-off."""
         for key in (on_key, on_source):
             failure = self.failures.pop(key, None)
             if failure is not None and is_old and (failure.pull or key == on_key):
                 self.failures[key] = replace(failure, settled=False)
 
     def _remember_pull(self, on_source: tuple[str, ActionKind], error: NoImageError, is_old: bool) -> None:
-        """W32: the image can't be had on this source, which waits 10, 20, 40, … 300 s; others may hold it. What failed
-        beside another try was no try of its own."""
+        """Back off only this engine after a failed pull: 10, 20, … 300 s. Concurrent failures count once (W32)."""
         known = self.failures.pop(on_source, _NONE)
         if not known.pull:
             self.streak, known = 0, _NONE
@@ -211,7 +214,7 @@ class Books:
         )
 
     def _remember_start(self, entry: Entry, error: Exception | None) -> None:
-        """A refused start ends the member as its slot counts it; after silence it is tried again."""
+        """Count a rejected start as an exit of the slot. An unanswered start is retried."""
         member = self.listing.by_id.get(entry.member)
         if error is None or isinstance(error, UnavailableError) or member is None or member.slot is None:
             if error is not None:
@@ -222,8 +225,10 @@ class Books:
         self.failures[key] = replace(failure, settled=is_settled(self._sight.desired, member))
 
     def gives_up(self, entry: Entry) -> bool:
-        """Whether a numbered member shall be made elsewhere: its source answers, only not to this, and shows nothing of
-        it. What it may make of it yet nobody starts; a listing will show it."""
+        """Whether to move a creation elsewhere, because a reachable engine keeps leaving it unanswered.
+
+        If the engine creates the container late, the container is not started and shows in a later listing.
+        """
         desired, silent = self._sight.desired, self._sight.observed.silent
         if not desired.numbered or entry.kind is not ActionKind.CREATE or entry.request in self.listing.made:
             return False
@@ -232,7 +237,7 @@ class Books:
         return tried and entry.source not in silent and any(map(self._is_good, desired.sources))
 
     def _is_good(self, source: str) -> bool:
-        """Whether a creation on it would be tried first: it answers, owes nothing, and has room."""
+        """Whether the engine is reachable, has no failures, and has room."""
         desired, observed = self._sight.desired, self._sight.observed
         bad = observed.silent | observed.lost | placement.failing(self._ledger, self.now_s)
         if source in bad or (source, ActionKind.CREATE) in self.failures:
@@ -242,7 +247,7 @@ class Books:
         return not desired.per_source_max or held < desired.per_source_max
 
     def closed(self, entries: tuple[Entry, ...]) -> Ledger:
-        """The ledger with these entries left."""
+        """Return the updated ledger, with only these entries."""
         desired, observed = self._sight.desired, self._sight.observed
         ledger = replace(self._ledger, entries=entries, applied=self._given())
         if not is_blind(self._sight):
@@ -261,7 +266,7 @@ class Books:
         return ledger
 
     def _setbacks(self, failures: tuple[Failure, ...]) -> tuple[Setbacks, ...]:
-        """W34. A removed key has no next placement."""
+        """Update the failure history used for placement. A deleted key needs none (W34)."""
         desired, before = self._sight.desired, self._ledger
         if not desired.numbered or desired.removed:
             return ()
@@ -269,8 +274,11 @@ class Books:
         return placement.noted(before.setbacks, (*self._refusing, *ended_on), desired.sources, self.now_s)
 
     def _given(self) -> str:
-        """What a cluster has, and neither undid nor failed in, it was given, whatever became of the answer: it needs no
-        other try, not even when something of it fails later."""
+        """Return the fingerprint last applied to the service.
+
+        A template that the Swarm runs without rollback or failure counts as applied, even if the response was lost. It
+        is not sent again if tasks fail later.
+        """
         desired = self._sight.desired
         given = [m for m in self._sight.observed.members if m.fingerprint == desired.fingerprint and not m.foreign]
         is_given = desired.in_place and any(not m.rolled_back and not m.failed for m in given)
@@ -292,32 +300,31 @@ class Books:
         return not (failure.kind in (ActionKind.START, ActionKind.STOP) and member.healthy)
 
     def _is_of_a_source(self, failure: Failure) -> bool:
-        """W34: a source is not held in doubt for ever."""
+        """Whether a creation failure still counts. An engine's failures expire (W34)."""
         if not failure.subject:
             return True
         return failure.subject in self._sight.desired.sources and self.now_s < failure.retry_s + RESTART_CAP_S
 
 
-# --- The ledger: what is under way on a key, told from what ended and from what a crash cut off. Pure functions.
-#
-# An entry is written before its action starts and leaves only when its end is known: by the action's own answer and a
-# listing begun after it (semantics.md W13-W17), so that nothing is done twice on a stale view.
+# --- Actions in flight
 
 LISTING_AGE_S = 10.0
-"""W16, W17: plugins may answer from a cache. What was done is waited for so long before a listing that does not show it
-is believed; InfraKit polls as often."""
+"""How long to wait for a finished action to show in a listing.
+
+Plugins may answer from a cache, and InfraKit polls at this interval (W16, W17).
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Settled:
-    """The ledger after looking at what ended. `resume`: entries whose action shall run again, with the same request."""
+    """The updated ledger. `resume` lists the entries to run again with the same request ID."""
 
     ledger: Ledger
     resume: tuple[Entry, ...] = ()
 
 
 def settle(ledger: Ledger, sight: Sight, now_s: float, unit: float) -> Settled:
-    """Drop what has ended, remember what failed, and name what must be done again. `unit` is random in [0, 1)."""
+    """Drop finished entries, record failures, and find the entries to resume. `unit` is random in [0, 1)."""
     books = Books(sight, ledger, now_s, unit)
     books.listing.active += sum(_is_on_its_way(e, sight, books.listing) for e in ledger.entries)
     entries: list[Entry] = []
@@ -342,8 +349,7 @@ def settle(ledger: Ledger, sight: Sight, now_s: float, unit: float) -> Settled:
 
 
 def _is_on_its_way(entry: Entry, sight: Sight, listing: Listing) -> bool:
-    """Whether a creation is being done or was, and no listing shows it yet: it takes room from those that a crash or
-    silence cut off (W42)."""
+    """Whether a running or finished creation is not listed yet. It has priority over interrupted ones (W42)."""
     outcome = sight.outcomes.get(entry.request)
     done = outcome is not None and outcome.error is None
     is_on = entry.request in sight.running or (done and _is_open(entry, outcome, sight, listing))
@@ -355,7 +361,7 @@ def _is_unseen(entry: Entry, listing: Listing) -> bool:
 
 
 def _phase(entry: Entry, outcome: Outcome | None) -> Phase:
-    """What had been done, was repeated after a crash, and failed this time, is not awaited any more."""
+    """Return the entry's next phase. An awaited action that failed when repeated after a crash starts over."""
     if outcome is None:
         return entry.phase
     if outcome.error is None:
@@ -364,7 +370,7 @@ def _phase(entry: Entry, outcome: Outcome | None) -> Phase:
 
 
 def _is_open(entry: Entry, outcome: Outcome | None, sight: Sight, listing: Listing) -> bool:
-    """Whether an action that does not run must stay on the books; nothing has ended while nobody answers."""
+    """Whether an action that is not running stays in the ledger. Without a listing, creations and removals stay."""
     if is_blind(sight):
         return entry.kind is ActionKind.CREATE or entry.kind in REMOVALS
     if outcome is not None and outcome.error is None:
@@ -374,13 +380,13 @@ def _is_open(entry: Entry, outcome: Outcome | None, sight: Sight, listing: Listi
         return _is_wanted(entry, made, sight, listing)
     begun = outcome is None or _may_have_acted(outcome.error)
     if sight.desired.numbered and outcome is None and entry.kind is ActionKind.DRAIN and entry.phase is Phase.BEGUN:
-        # It was never asked to stop, and others may have ended since it could be spared: that is decided anew (W42).
+        # The stop was never sent, and other replicas may have exited since. Let the planner decide again (W42).
         return False
     return begun and entry.kind in REMOVALS and entry.member in listing.by_id
 
 
 def _shows(entry: Entry, sight: Sight, listing: Listing) -> bool:
-    """Whether a listing has caught up with what was done. Members that carry no request are known by their slot."""
+    """Whether the listing shows the action's result. Members without a request ID are matched by slot."""
     if entry.kind in REMOVALS:
         silent = sight.observed.silent
         heard = entry.source not in silent if sight.desired.numbered else not silent
@@ -391,19 +397,18 @@ def _shows(entry: Entry, sight: Sight, listing: Listing) -> bool:
 
 
 def _may_have_acted(error: Exception | None) -> bool:
-    """W26: after silence, a creation is unknown, not failed; it is asked for again under the same request.
+    """Whether the result is unknown, so that the action is repeated with the same request ID (W26).
 
-    So is a removal: what was begun for its place may be there already.
+    This includes removals, because the replacement may already exist.
     """
     return isinstance(error, UnavailableError | NotReadyError)
 
 
 def _is_wanted(entry: Entry, made: Member | None, sight: Sight, listing: Listing) -> bool:
-    """A creation for a spec that has changed, or a slot that is not wanted any more, is not asked for again: what it
-    has made so far shows in a listing, and the planner undoes it."""
+    """Whether to resume a creation. If its spec or slot is obsolete, the planner removes any partial result."""
     desired = sight.desired
     if made is not None and not desired.removed and desired.role is Role.MANAGER:
-        # A manager that never joined can't be told from one that does not answer: it is let finish, then undone.
+        # A manager that never joined looks like an unreachable one. Let it finish, then remove it.
         return True
     is_emptied = desired.role is Role.WORKER and desired.size == 0
     if desired.removed or is_emptied or (made is None and _left_a_node(entry, sight)):
@@ -419,14 +424,13 @@ def _is_wanted(entry: Entry, made: Member | None, sight: Sight, listing: Listing
 
 
 def _left_a_node(entry: Entry, sight: Sight) -> bool:
-    """N6: what was made had joined, and is gone again. Its node leaves the raft before there is another one, which the
-    same request would make at once."""
+    """Whether the new manager joined and then vanished. Its node must leave Raft before it is replaced (N6)."""
     gone = [m for m in sight.observed.members if m.life is Life.GONE and m.slot in (entry.slot, None)]
     return sight.desired.role is Role.MANAGER and bool(gone)
 
 
 def _has_a_place(entry: Entry, sight: Sight) -> bool:
-    """W35: what was asked of a source that is lost, or is one no more, is made elsewhere."""
+    """Whether the entry's engine is still eligible and not lost (W35)."""
     return entry.source in sight.desired.sources and entry.source not in sight.observed.lost
 
 
@@ -435,7 +439,7 @@ def _is_due(entry: Entry, books: Books, sight: Sight) -> bool:
     if is_blind(sight) or (is_creation and desired.hold):
         return False
     if is_creation and desired.role is Role.MANAGER and desired.formed and HEALTH in sight.observed.silent:
-        # N3: it may have joined before, and died: that can't be seen now.
+        # The manager may have joined and died, which cannot be checked now (N3).
         return entry.request in books.listing.made
     if entry.source and entry.source in sight.observed.silent:
         return False
@@ -444,8 +448,10 @@ def _is_due(entry: Entry, books: Books, sight: Sight) -> bool:
 
 
 def forgive(ledger: Ledger) -> Ledger:
-    """A new generation gets its first try at once (semantics.md F5), also of what the cluster has undone before. What
-    ended before it is no matter of it (W47)."""
+    """Reset the back-off for a new generation, even if the Swarm rolled the same template back before (F5).
+
+    Earlier exits do not count against the new generation (W47).
+    """
     kept = tuple(forgiven(f) for f in ledger.failures if is_count(f))
     return replace(ledger, failures=kept, applied="", streak=0, setbacks=(), ended=UNSEEN)
 
@@ -453,7 +459,7 @@ def forgive(ledger: Ledger) -> Ledger:
 def begin(
     ledger: Ledger, actions: Iterable[Action], desired: Desired, request: Callable[[], str], wall_s: float
 ) -> tuple[Ledger, tuple[Entry, ...]]:
-    """The ledger with the actions written down, and their entries."""
+    """Add the actions to the ledger. Returns the ledger and the new entries."""
     entries = tuple(
         Entry(
             request=request(),
@@ -473,6 +479,6 @@ def begin(
 
 
 def advance(ledger: Ledger, phases: Mapping[str, Phase]) -> Ledger:
-    """The ledger with entries, by their requests, moved on to their phases."""
+    """Return the ledger with the given phases set, by request ID."""
     entries = tuple(replace(e, phase=phases[e.request]) if e.request in phases else e for e in ledger.entries)
     return replace(ledger, entries=entries)

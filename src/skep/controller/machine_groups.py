@@ -1,4 +1,4 @@
-"""Machine groups: desired state, observe, act."""
+"""The backend for groups: an instance plugin creates the machines, and a flavor joins them to a cluster."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -52,56 +52,58 @@ from skep.ports import (
 from skep.specs.redaction import redacted
 from skep.store.documents import SpecDocument, first_spec, spec_of
 
-# --- What the flavor of a group said of it before, where asking costs a call for each machine: kept in memory alone.
-
 log = structlog.get_logger()
 
+# --- Cached flavor responses
+
+
 TRUST_S = 5.0
-"""How long a machine counts as healthy after its flavor said so. InfraKit's flavors are asked for one machine at a
-time, and a group that is being made is looked at many times a second; sickness is counted in minutes (semantics.md
-N27)."""
+"""How long a healthy result is cached.
+
+InfraKit's flavors take one call per machine, and a growing group is reconciled many times a second. A machine is
+replaced only after minutes of bad health (N27).
+"""
 
 DOUBT_S = 1.0
-"""The same for every other answer: as often as a group is looked at that is not where it should be."""
+"""How long any other health result is cached. This is the recheck interval of a converging group."""
 
 SHARED_S = 0.5
-"""How long a flavor's word that it is not ready holds for the other machines of the group: each of them tries again
-after a second (control.books.NOT_READY_RETRY_S), all at the same time."""
+"""How long a flavor's "not ready" applies to the whole group, whose machines all retry together each second."""
 
 ABSENT_S = 3.0
-"""How long the others wait for the one whose turn it is to ask: by then it would have tried again."""
+"""A slot loses its place in the queue if it has not retried for this long."""
 
 
 PATIENCE_S = 3.0
-"""How long a look waits at first for machines' engines: one that hangs would hold up the whole group."""
+"""Initial timeout for a machine's engine, so that one hanging engine does not block the group."""
 
 PATIENCE_MAX_S = 30.0
-"""A busy host may be slow: each time that one did not answer, the next look waits twice as long, up to this."""
+"""The timeout doubles up to this limit while any engine does not respond, since the host may be busy."""
 
 
 class Memory:
-    """Of one group. `patience_s`: how long its next look waits for the engines of its machines."""
+    """One group's in-memory cache. `patience_s` is the current timeout for its machines' engines."""
 
     def __init__(self, key: Key, clock: Clock, poll_s: float) -> None:
-        """Nothing is trusted for longer than `poll_s`, within which the group is looked at anyway."""
+        """Health is never cached for longer than the polling interval `poll_s`."""
         self._key, self._clock, self._poll_s = key, clock, poll_s
         self.patience_s = PATIENCE_S
         self.stopped: frozenset[str] = frozenset()
-        """The machines that the last look found stopped."""
+        """The machines that were stopped at the last observation."""
         self._properties = NULL
         self._healths: dict[str, tuple[float, MemberHealth]] = {}
         self._not_ready, self._refused_s = "", 0.0
-        self._queue: dict[str, float] = {}  # slots that wait, and when they last tried; who asked last stands last
+        self._queue: dict[str, float] = {}  # waiting slots in order, each with the time of its last attempt
         self._first: asyncio.Event | None = None
 
     def heard(self, *, all_answered: bool) -> None:
-        """The engines of its machines were asked."""
+        """Adjust the timeout after calling the machines' engines."""
         self.patience_s = PATIENCE_S if all_answered else min(2 * self.patience_s, PATIENCE_MAX_S)
 
     async def healths(
         self, flavor: FlavorPlugin, properties: RawJson, listed: Sequence[InstanceDescription]
     ) -> Sequence[MemberHealth]:
-        """One for each machine, in order; the flavor is asked for those of whom nothing fresh is known."""
+        """Return each machine's health, in order. Calls the flavor only for machines without a fresh result."""
         now_s = self._clock.monotonic_s()
         known = self._healths if properties == self._properties else {}
         due = [d for d in listed if not self._is_fresh(known.get(d.id), now_s)]
@@ -118,9 +120,10 @@ class Memory:
         return now_s - known[0] < min(trust_s, self._poll_s)
 
     async def prepared(self, slot: str, ask: Callable[[], Awaitable[InstanceSpec]]) -> InstanceSpec:
-        """What `ask` gives. After it was NotReadyError, one attempt asks for all that begin at the same time, so that a
-        flavor that waits for something is not asked for every machine again and again (infrakit-compat.md 3.10: G12).
-        Slots do it in turn: one that is never ready keeps no other waiting. Empty are all machines that are alike.
+        """Call `ask`, throttled while the flavor is not ready (infrakit-compat.md 3.10: G12).
+
+        After NotReadyError, one call stands for all concurrent attempts. Slots take turns, so one that is never ready
+        does not block the others. `slot` is empty for machines without a logical ID.
         """
         if self._first is not None:
             await self._first.wait()
@@ -141,7 +144,7 @@ class Memory:
         self._queue = {
             one: tried_s
             for one, tried_s in self._queue.items()
-            if now_s - max(tried_s, self._refused_s) < ABSENT_S  # nobody tries while the flavor thinks
+            if now_s - max(tried_s, self._refused_s) < ABSENT_S  # no slot retries during a flavor call
         }
         return now_s - self._refused_s >= SHARED_S and next(iter(self._queue)) == slot
 
@@ -151,7 +154,7 @@ class Memory:
         except NotReadyError as error:
             told = str(error) or "its flavor is not ready"
             if told != self._not_ready:
-                # InfraKit's users have no other place to look for what their machines wait for.
+                # InfraKit's users can see the reason only in the log.
                 log.warning("machines are waiting", key=str(self._key), reason=told)
             self._not_ready, self._refused_s = told, self._clock.monotonic_s()
             self._queue.pop(slot, None)
@@ -162,30 +165,34 @@ class Memory:
         return spec
 
 
-# --- The level of machines: groups of instances, made by an instance plugin and joined to a cluster by a flavor.
+# --- Backend and actuator
 
 PREPARE_WAIT_S = 5.0
-"""How long one attempt waits for its cluster before it is put down as not ready and tried again."""
+"""How long one attempt waits for its cluster before it reports "not ready" and is retried."""
 
 PREPARE_POLL_S = 0.2
 
 STOPS_POLL_S = 1.0
-"""How often a look that waits for a Swarm checks whether a machine has stopped."""
+"""How often to check for stopped machines while an observation waits for a Swarm."""
 
 LAPSE_S = 120.0
-"""For so long has nobody wanted or made the founder of a Swarm before another one is named: a listing may be old, and a
-machine whose making had no answer may come to be (semantics.md N9: there is only one)."""
+"""Delay before another manager takes over an abandoned claim to initialise the Swarm.
+
+A listing may be stale, or an unanswered creation may still succeed, and only one manager may initialise (N9).
+"""
 
 UNKNOWN_HEALTH = MemberHealth(Health.UNKNOWN)
 
 
 @dataclass(frozen=True, slots=True)
 class Group:
-    """What an actuator works with: the spec, its plugins and its place. `ends`: its whole cluster is being removed.
+    """The inputs of a group's actuator.
 
-    `joined`: machines of it have joined the place's cluster. `astray`: why nobody knows which Swarm that is, or where,
-    and what to do about it; empty where it is known. `lapsed`: the manager that was to found the Swarm, and is neither
-    wanted nor being made any more. `first`: the first spec of the group.
+    ends: the whole cluster is being deleted.
+    joined: some machines have joined the cluster.
+    astray: why the cluster is ambiguous or missing, with advice; otherwise empty.
+    lapsed: the bootstrap manager, if it is no longer wanted or being created.
+    first: the group's first spec.
     """
 
     spec: GroupSpec
@@ -200,7 +207,7 @@ class Group:
 
 
 class Machines:
-    """Implements control.levels.Level."""
+    """Implements `Level` for groups."""
 
     def __init__(
         self,
@@ -262,7 +269,7 @@ class Machines:
         )
 
     def _share(self, group: Group, places: Sequence[Place]) -> Share:
-        """With whom it shares its Swarm, unless all of that goes."""
+        """Return the groups to coordinate drains with. There are none if the whole cluster is being deleted."""
         cluster = group.place.cluster
         if group.place.role is None or group.ends or not cluster:
             return Share()
@@ -270,14 +277,13 @@ class Machines:
         return Share(cluster, tuple(others), self._drain_wait_s)
 
     async def _joined(self, place: Place, record: Record) -> Record:
-        """From now on its machines may be nodes of this cluster, whatever others there come to be."""
+        """Record a worker group's cluster once it is formed, so that adding clusters does not move the group."""
         if place.role is not Role.WORKER or place.cluster in ("", record.made_in):
             return record
         return replace(record, made_in=place.cluster) if await self._is_formed(place.cluster) else record
 
     def _limits_of(self, group: Group) -> Limits:
-        """Machines that join no Swarm, and whose engines do not boot on this host, are all made at once (W8): N39's ten
-        are about joins."""
+        """Use the burst limit for remote machines outside a Swarm (W8). The lower default protects joins (N39)."""
         if group.place.role is not None or can(group.instance, Reachable):
             return self._limits
         return replace(self._limits, parallel=self._burst)
@@ -298,7 +304,7 @@ class Machines:
         )
 
     def _ends(self, cluster: str, managers: Sequence[Place]) -> bool:
-        """Whether all that there is of the cluster is to go. One of the settings, or whose group was freed, stays."""
+        """Whether the whole cluster is being deleted. Static clusters and those of freed groups stay."""
         if not managers:
             return bool(cluster) and cluster not in self._clusters.standing()
         return all(p.removed for p in managers)
@@ -310,7 +316,7 @@ class Machines:
             return False
 
     async def _may_be_formed(self, group: Group) -> bool:
-        """Whether its managers are a Swarm, or may be one that is not known yet: that of a state that was lost."""
+        """Whether the managers form a Swarm, or may form one inherited from a lost state."""
         try:
             state = await self._clusters.state(group.place.cluster)
             if state.id or state.bootstrap:
@@ -324,7 +330,7 @@ class Machines:
         return await self._clusters.are_in_a_swarm(await _managers(group.instance, listed))
 
     async def _lapsed(self, group: Group, record: Record) -> str:
-        """Empty where that is nobody. Whether its machine is there is for a listing to tell."""
+        """Return the bootstrap manager if its claim has lapsed. The caller checks whether its machine exists."""
         if group.place.role is not Role.MANAGER:
             return ""
         try:
@@ -341,7 +347,7 @@ class Machines:
         return before if self._clock.monotonic_s() - since_s >= LAPSE_S else ""
 
     async def _hold(self, group: Group) -> str:
-        """Workers whose machines can't boot ahead are made only when there is a manager to join."""
+        """Return why creation must wait. Workers that cannot boot in advance need a manager to join."""
         if group.astray or group.place.role is not Role.WORKER or can(group.instance, Bootable):
             return group.astray
         try:
@@ -359,8 +365,7 @@ class Machines:
 
 
 async def _managers(instance: InstancePlugin, listed: Sequence[InstanceDescription]) -> tuple[ClusterManager, ...]:
-    """These machines with their engines' endpoints, which are empty for those that do not run. None where the plugin
-    knows no way to any."""
+    """Return the machines with their endpoints, "" unless running. Empty if the plugin provides no endpoints."""
     if not can(instance, Reachable):
         return ()
 
@@ -372,7 +377,7 @@ async def _managers(instance: InstancePlugin, listed: Sequence[InstanceDescripti
 
 
 def _if_silent(health: MemberHealth) -> MemberHealth:
-    """Of a machine whose engine does not answer: its Swarm calls it healthy for 15 s more."""
+    """Downgrade the health of an unreachable machine. Its Swarm reports it as healthy for another 15 s."""
     if health.health is not Health.HEALTHY:
         return health
     return replace(health, health=Health.UNKNOWN, detail="its engine does not answer")
@@ -390,7 +395,7 @@ class GroupActuator:
         tokens: TokenRotation,
         memory: Memory | None = None,
     ) -> None:
-        """`memory`: what was heard of the group's machines before."""
+        """`memory` carries cached responses between reconciles."""
         self._group, self._clusters, self._clock, self._drain_wait_s = group, clusters, clock, drain_wait_s
         self._tokens = tokens
         self._memory = memory or Memory(group.spec.key, clock, 0.0)
@@ -409,7 +414,7 @@ class GroupActuator:
         return observed
 
     async def _examine_until_a_stop(self, group: Group, listed: Sequence[InstanceDescription]) -> Observed:
-        """A start needs no Swarm: a machine that has just stopped ends a slow look, with all health unknown."""
+        """Examine the machines, but return early with unknown health if one stops. Restarting it needs no Swarm."""
         limit = asyncio.timeout(None)
         stop = asyncio.create_task(self._await_stop(group, limit))
         try:
@@ -451,7 +456,7 @@ class GroupActuator:
         except (UnavailableError, NotReadyError) as error:
             healths = [MemberHealth(Health.UNKNOWN, detail=str(error))] * len(listed)
             self._clusters.doubt(group.place.cluster)
-            # Of a group that is being removed nobody can say then that nothing of it is left.
+            # A deletion must wait too, since nodes may remain in the Swarm.
             silent = {HEALTH} if listed or group.place.removed else set()
         if group.place.role is not None and not group.ends:
             await self._tokens.look(group.place.cluster, awaited=any(h.health is Health.UNKNOWN for h in healths))
@@ -471,14 +476,13 @@ class GroupActuator:
         return machine_identity.made_of(machine.tags, self._group.spec, self._group.first)
 
     async def _learn_managers(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
-        """Tell the cluster's document where its managers' engines are."""
+        """Store the managers' endpoints in the cluster's document."""
         known = tuple(manager for manager in await _managers(group.instance, listed) if manager.endpoint)
         if known:
             await self._clusters.learn(group.place.cluster, known)
 
     async def _find(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
-        """NotReadyError where machines that may have joined a Swarm can't be looked up in it: they don't count as those
-        that have not joined."""
+        """Raise NotReadyError if the machines' Swarm is unavailable, so that they are not mistaken for unjoined."""
         if group.astray and (listed or group.joined):
             raise NotReadyError(group.astray)
         if group.joined and not group.ends:
@@ -502,7 +506,7 @@ class GroupActuator:
         return await group.flavor.healthy(properties, listed) if listed else ()
 
     async def _drifts(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[tuple[str, ...] | None]:
-        """Of each machine, the images that it lacks; None where its engine does not answer."""
+        """Return each machine's missing images, or None if its engine is unreachable."""
         plugin = group.instance
         if not group.spec.images or group.place.removed or not can(plugin, HoldsImages):
             return [()] * len(listed)
@@ -513,7 +517,7 @@ class GroupActuator:
     async def _drift(
         self, group: Group, plugin: HoldsImages, description: InstanceDescription
     ) -> tuple[str, ...] | None:
-        """A machine that does not answer is not asked again in this turn."""
+        """Check one machine's images, without retrying."""
         if description.life is not Life.RUNNING:
             return ()
         try:
@@ -524,10 +528,9 @@ class GroupActuator:
         return tuple(f"image {image}" for image in outdated)
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
-        """Boot the machine while its cluster is made, load its images, then let it join.
+        """Boot the machine while its cluster forms, load its images, then join it to the cluster.
 
-        A plugin that can't boot ahead may not know of requests: once its listing has what an earlier try made, it is
-        not asked again.
+        A plugin that cannot boot in advance may ignore request IDs. It is not called again once it lists the machine.
         """
         group = self._group
         if not can(group.instance, Bootable) and self._is_made(entry):
@@ -541,7 +544,7 @@ class GroupActuator:
             await advance(Phase.PROVISION)
             await self._boot(group, group.instance, spec, advance)
         if group.place.role is not None:
-            # What joins no Swarm asks nobody anything here, and a phase costs a write.
+            # Each phase costs a write, so machines outside a Swarm skip this one.
             await advance(Phase.PREPARE)
         role, cluster = group.place.role, group.place.cluster
         async with self._tokens.in_use(cluster):
@@ -553,14 +556,14 @@ class GroupActuator:
 
     @staticmethod
     async def _provision(instance: InstancePlugin, spec: InstanceSpec) -> None:
-        """Errors reach events and logs: no plugin's may tell what the machine was given."""
+        """Provision the machine. Redacts the init script from errors, which reach events and logs."""
         try:
             await instance.provision(spec)
         except (RejectedError, UnavailableError) as error:
             raise type(error)(redacted(str(error), [spec.init])) from error
 
     def _is_made(self, entry: Entry) -> bool:
-        """Our own plugins list a machine as running when there is nothing left to be done for its request."""
+        """Whether the creation is complete. Built-in plugins list a machine as running only then."""
         of_request = [d for d in self._seen.values() if d.tags.get(machine_identity.REQUEST_TAG) == entry.request]
         return any(d.life is Life.RUNNING for d in of_request)
 
@@ -573,7 +576,7 @@ class GroupActuator:
                 await instance.load_images(machine, outdated)
 
     async def _prepared(self, group: Group, spec: InstanceSpec) -> InstanceSpec:
-        """A flavor that knows of no cluster of ours may ask others far away: it is asked once for each attempt."""
+        """Let the flavor prepare the spec. Only Swarm flavors are polled, since others may call remote services."""
 
         async def ask() -> InstanceSpec:
             return await group.flavor.prepare(group.spec.flavor.properties, spec, group.spec.allocation)
@@ -626,7 +629,7 @@ class GroupActuator:
             await group.instance.destroy(member.id)
 
     async def _lend_its_vote(self, member: Member) -> None:
-        """A manager that stopped while it was being demoted may be what the majority lacks to let it go."""
+        """Restart a manager that stopped during its demotion. The quorum may need its vote to remove it."""
         group = self._group
         stopped = member.life is Life.STOPPED and group.place.role is Role.MANAGER and not group.ends
         if stopped and can(group.instance, Startable):

@@ -1,4 +1,7 @@
-"""Tags and hashes that identify machines."""
+"""Computes the tags and hashes that identify a group's machines. No I/O.
+
+`config_sha` matches InfraKit's hash bit for bit, so each recognises the other's machines (infrakit-compat.md 3.3).
+"""
 
 import hashlib
 import json
@@ -14,12 +17,12 @@ from skep.model.state import Entry, Health, Life, Member, Role
 from skep.ports import FlavorPlugin, InstancePlugin, Lasting, can
 from skep.specs.go_json import go_string
 
-# --- InfraKit's `infrakit.config_sha`, bit for bit (infrakit-compat.md 3.3): members made by either are known to both.
+# --- InfraKit's configuration hash
 
 _BASE32 = re.compile("[a-z2-7]{32}")
 
 Numbers = Callable[[float], str]
-"""How a version of Go prints them."""
+"""Formats a number as a particular Go version does."""
 
 
 def config_sha(
@@ -30,10 +33,10 @@ def config_sha(
     *,
     by_go_1_7: bool = False,
 ) -> str:
-    """The hash of what a group's members are made of: plugins and their properties; size and IDs are left out.
+    """Hash a group's plugins and their properties, excluding its size and IDs.
 
-    Key order, white space and the spelling of numbers do not matter. Raises ValueError for what is no JSON.
-    by_go_1_7: as the programs of InfraKit up to v0.4 have it, which print numbers from a million on otherwise.
+    Key order, white space and the spelling of numbers do not matter. Raises ValueError for invalid JSON. `by_go_1_7`
+    matches InfraKit up to v0.4, which formats numbers of a million or more differently.
     """
     numbers = go_1_7_float if by_go_1_7 else go_float
     instance = _stable(instance_plugin, instance_properties, numbers)
@@ -43,12 +46,12 @@ def config_sha(
 
 
 def as_config_sha(written: str) -> str:
-    """A hash as `config_sha` writes it: InfraKit has it in base32 from v0.5 on. Other texts stay as they are."""
+    """Convert a base32 hash of InfraKit v0.5 or later to the format of `config_sha`. Other text is unchanged."""
     return urlsafe_b64encode(b32decode(written.upper())).decode() if _BASE32.fullmatch(written) else written
 
 
 def _stable(plugin: str, properties: RawJson, numbers: Numbers) -> str:
-    """What Go's `json.MarshalIndent(v, "  ", "  ")` prints of the decoded value."""
+    """Serialise like Go's `json.MarshalIndent(v, "  ", "  ")`."""
     decoded = json.loads(properties.decode("utf-8", errors="replace"), parse_int=float)
     return _indented({"Plugin": plugin, "Properties": decoded}, "\n  ", numbers)
 
@@ -118,27 +121,27 @@ def _shortest(number: float) -> tuple[str, int]:
     return digits.rstrip("0"), len(whole) - 1 - leading + int(exponent or 0)
 
 
-# --- A group spec as the planner sees it: pure functions.
+# --- Groups and machines for the planner
 
 GROUP_TAG = "infrakit.group"
 CONFIG_TAG = "infrakit.config_sha"
-"""infrakit-compat.md 3.4."""
+"""InfraKit's tags (infrakit-compat.md 3.4)."""
 MASTER_CONFIG_TAG = "infrakit.config.hash"
-"""InfraKit's master writes it in place of the other (2.6)."""
+"""Replaces CONFIG_TAG on InfraKit's master branch (infrakit-compat.md 2.6)."""
 BOOTSTRAP = "bootstrap"
-"""What InfraKit from v0.4 on finds in their place on a machine that was made before its group."""
+"""Stands in for the hash on a machine created before its group, since InfraKit v0.4."""
 
 REPLACE_TAG = "skep.replace_sha"
 REQUEST_TAG = "skep.request"
 
 
 def fingerprint(spec: GroupSpec) -> str:
-    """infrakit-compat.md 3.3: instance and flavor; the size is not in it."""
+    """Hash the group's instance and flavor configuration (infrakit-compat.md 3.3)."""
     return _sha(spec.instance, spec.instance.properties, spec.flavor, spec.flavor.properties)
 
 
 def replace_sha(spec: GroupSpec, instance: InstancePlugin, flavor: FlavorPlugin) -> str:
-    """The same over only what needs a new machine, as far as the plugins can tell."""
+    """Hash only the properties whose change requires a new machine, according to the plugins."""
     return _sha(spec.instance, _lasting(instance, spec.instance), spec.flavor, _lasting(flavor, spec.flavor))
 
 
@@ -159,10 +162,10 @@ def _sha(
 
 
 def made_of(tags: Mapping[str, str], spec: GroupSpec | None = None, first: Spec | None = None) -> str:
-    """What a machine was made of by its tags, as `fingerprint` has it, whichever InfraKit wrote them.
+    """Read a machine's fingerprint from the tags of any InfraKit version.
 
-    `spec` tells what else its own fingerprint may look like; `first` is the first spec of the group: a machine that was
-    there before it is taken for one of that.
+    With `spec`, its Go 1.7 hash is recognised too. A bootstrap machine gets the fingerprint of `first`, the group's
+    first spec.
     """
     told = as_config_sha(tags.get(CONFIG_TAG) or tags.get(MASTER_CONFIG_TAG, ""))
     if told == BOOTSTRAP and isinstance(first, GroupSpec):
@@ -175,14 +178,14 @@ def _fingerprint_by_go_1_7(spec: GroupSpec) -> str:
 
 
 def max_surge(spec: GroupSpec) -> int:
-    """One above the size for cattle (semantics.md N35); pets can't be there twice."""
+    """Return MaxSurge: 1 by default, and always 0 with logical IDs, which cannot exist twice (N35)."""
     if spec.allocation.logical_ids:
         return 0
     return 1 if spec.updating.max_surge is None else spec.updating.max_surge
 
 
 def max_unavailable(spec: GroupSpec, role: Role | None) -> int:
-    """None of cattle, one of pets; of managers 0, which leaves it to the quorum rules (N4, N7)."""
+    """Return MaxUnavailable: by default 0 with surge, else 1. For managers, 0 defers to the quorum rules (N4, N7)."""
     if spec.updating.max_unavailable is not None:
         return spec.updating.max_unavailable
     if role is Role.MANAGER:
@@ -191,7 +194,7 @@ def max_unavailable(spec: GroupSpec, role: Role | None) -> int:
 
 
 def instance_spec(spec: GroupSpec, entry: Entry) -> InstanceSpec:
-    """What the flavor prepares and the instance plugin makes for one ledger entry."""
+    """Build the instance spec for a ledger entry."""
     tags = {
         GROUP_TAG: spec.id,
         CONFIG_TAG: entry.fingerprint,
@@ -204,10 +207,7 @@ def instance_spec(spec: GroupSpec, entry: Entry) -> InstanceSpec:
 def member(
     description: InstanceDescription, health: MemberHealth, drift: tuple[str, ...], source: str, made: str | None = None
 ) -> Member:
-    """A machine as the planner sees it: what its plugin says, what its flavor says, and what of it has drifted.
-
-    `made`: what it was made of, where more is known of that than its tags say by themselves.
-    """
+    """Convert a machine for the planner. `made` overrides the fingerprint in its tags."""
     runs = description.life is Life.RUNNING
     return Member(
         id=description.id,

@@ -1,4 +1,9 @@
-"""Ownership."""
+"""Decides whether a service or container belongs to this skep, to another running skep, or to a lost state.
+
+Labels give the owner's UID, but not whether that owner still runs. To find out, skep creates a probe network on the
+cluster, with the UID in its name. A running skep that owns the UID sees the event and removes the network. If the
+network stays, the members are orphans and are adopted without a restart. An idle skep sends no probes.
+"""
 
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping
@@ -21,17 +26,14 @@ from skep.planner.service_spec import (
 )
 from skep.ports import Clock, Engine
 
-# --- Whether another skep that lives keeps what has a workload's name: a question that only a live one answers.
-#
-# Labels tell which life of a name (uid) a service or container is of, and not whether anybody still knows that life:
-# its state may be lost. Who wants to know makes a network whose name holds the uid, on the very cluster. A live skep
-# that knows the uid hears of that in its stream of events, and removes the network. At rest this costs nothing.
-
 log = structlog.get_logger()
+
+# --- Probes
+
 
 PREFIX = "skep-who-keeps-"
 ROUND_S = 5.0
-"""An answer takes some milliseconds, and a stream of events that broke is open again after a second."""
+"""Wait for an answer. It takes milliseconds, plus a second if the owner's event stream has to reconnect."""
 ROUNDS = 2
 
 
@@ -42,21 +44,23 @@ _KEPT = re.compile(r"(.*)\.of-(\w+)", re.DOTALL)
 
 
 def kept_name(container: str, uid: str) -> str:
-    """The name that tells that a container of an earlier life is kept by this one: labels never change."""
+    """Return the name that marks an adopted container as owned by `uid`. Container labels are immutable."""
     kept = _KEPT.fullmatch(container)
     return f"{kept[1] if kept else container}.of-{uid}"
 
 
 def keeper_of(container: str) -> str:
-    """The life that took the container of this name over; empty where its labels still tell whose it is."""
+    """Return the owner's UID from an adopted container's name, or "" if its labels still apply."""
     kept = _KEPT.fullmatch(container)
     return kept[2] if kept else ""
 
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """Who keeps the life `uid`? `generation` of the key that wants to know: each asks once, so that nobody is robbed
-    while he is away for a moment. `is_swarm`: it is put to a manager."""
+    """A probe for the owner of `uid`. `is_swarm`: it is sent to a manager.
+
+    The answer is cached for the asking object's `generation`, so an owner that is briefly down later keeps its members.
+    """
 
     uid: str
     generation: int
@@ -64,21 +68,21 @@ class Question:
 
     @property
     def body(self) -> JsonObject:
-        """Of a network that no engine sets up: a mere name."""
+        """The request body of a network that reserves a name but is never set up."""
         kind: JsonObject = {"Driver": "overlay"} if self.is_swarm else {"ConfigOnly": True}
         return {"Name": f"{PREFIX}{self.uid}", **kind}
 
 
 class Keepers:
-    """Asks, and answers others."""
+    """Sends ownership probes, and answers those of other controllers."""
 
     def __init__(self, clock: Clock, controller: str, lives: Lives) -> None:
-        """`lives`: the uids that this skep keeps."""
+        """`lives` returns the UIDs that this skep manages."""
         self._clock, self._controller, self._lives = clock, controller, lives
         self._known: dict[tuple[Question, str], bool] = {}
 
     async def is_kept(self, question: Question, engine: Engine) -> bool:
-        """Whether a live skep keeps it. Takes ten seconds where nobody does. UnavailableError: the engine is silent."""
+        """Whether a running skep owns the UID. A no takes ten seconds. May raise UnavailableError."""
         asked = (question, engine.endpoint)
         if asked not in self._known:
             self._known[asked] = await self._ask(question, engine)
@@ -86,7 +90,7 @@ class Keepers:
         return self._known[asked]
 
     async def _ask(self, question: Question, engine: Engine) -> bool:
-        """Asked twice, for a stream may just be broken. A name that is free again was given back by somebody."""
+        """Probe twice, in case the owner's event stream is down. If the name is free again, the owner answered."""
         body = {**question.body, "Labels": {CONTROLLER_LABEL: self._controller}}
         for _ in range(ROUNDS):
             try:
@@ -99,7 +103,7 @@ class Keepers:
         return False
 
     async def hear(self, network: str, engine: Engine) -> None:
-        """Answer a question about what is ours."""
+        """Answer a probe for one of our UIDs by removing its network."""
         uid = network.removeprefix(PREFIX)
         if uid != network and uid in await self._lives():
             log.warning(
@@ -109,7 +113,7 @@ class Keepers:
 
 
 async def _put(engine: Engine, body: JsonObject) -> bool:
-    """False where it is there already."""
+    """Create the network. Returns False if it already exists."""
     try:
         await engine.create_network(body)
     except ConflictError:
@@ -117,15 +121,16 @@ async def _put(engine: Engine, body: JsonObject) -> bool:
     return True
 
 
-# --- Whose a Swarm service of a workload's name is, and how one that nobody keeps any more is taken over.
-#
-# Such services are left by a state that was lost. What they run is not restarted for it.
+# --- Services
 
 
 @dataclass(frozen=True, slots=True)
 class Owner:
-    """This life of a workload's name: its uid, the generation that is wanted, and `lives`, the uids of those before it
-    whose removal was not over. Without `keepers`, services of all others may be kept."""
+    """The identity of a workload, for ownership checks.
+
+    lives: UIDs of predecessors that are still being deleted.
+    keepers: without it, every foreign service is assumed to have a running owner.
+    """
 
     controller: str
     uid: str
@@ -134,16 +139,16 @@ class Owner:
     keepers: Keepers | None = field(default=None, compare=False)
 
     def is_of_this_name(self, service: Service) -> bool:
-        """Whether a skep of this controller's name has made it."""
+        """Whether a skep with this controller name created the service."""
         return service.labels.get(CONTROLLER_LABEL) == self.controller and WORKLOAD_LABEL in service.labels
 
     def owns(self, service: Service) -> bool:
-        """W21, W22: another life's is another's. One without a uid was made before services had any."""
+        """Whether the service has one of our UIDs, or none because it predates UID labels (W21, W22)."""
         uid = service.labels.get(UID_LABEL, self.uid)
         return self.is_of_this_name(service) and uid in (self.uid, *self.lives)
 
     async def inherits(self, service: Service, manager: Engine) -> bool:
-        """Whether it is of another life of the workload, which no living skep keeps."""
+        """Whether the service is an orphan: it has another UID, which no running skep owns."""
         if self.keepers is None or self.owns(service) or not self.is_of_this_name(service):
             return False
         question = Question(service.labels[UID_LABEL], self.generation, is_swarm=True)
@@ -154,9 +159,11 @@ class Owner:
 
 
 def taken_over(service: Service, rendered: Mapping[int, JsonObject], uid: str, fingerprint: str) -> JsonObject:
-    """The service's own spec with the marks of this life: labels of a service restart nothing. It counts as current if
-    it is as it would be written now, for the key of its own fingerprint may be lost. NotReadyError while the Swarm
-    updates it: what it would undo that to would be forgotten."""
+    """Return the service's spec with our labels. Changing service labels restarts no tasks.
+
+    The content decides whether the service is current, since the key of its fingerprint may be lost. Raises
+    NotReadyError during an update, because the write would overwrite the Swarm's rollback target.
+    """
     if service.update_state in ("updating", "rollback_started"):
         raise NotReadyError(f"service {service.name} will be adopted when its update has finished")
     written = format_kept(service.labels, service.labels.get(FINGERPRINT_LABEL, ""))

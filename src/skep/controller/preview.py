@@ -1,4 +1,4 @@
-"""Preview."""
+"""Predicts the effects of a change, for `skep plan` and for the output of other commands."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
@@ -33,14 +33,14 @@ from skep.planner.planner import of_members, of_replicas
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
-# --- What a spec does to the members that are there, told from the last look: no engine is asked for it.
+# --- Effects on members
 
 REPLACING = ("TaskTemplate", "EndpointSpec")
 """Parts of a service for which a Swarm replaces its containers."""
 
 
 class Consequences:
-    """Asked by plan before, and by apply, scale, rollback and delete afterwards, so that both tell the same."""
+    """Predicts effects from the last observation, without calling an engine. Shared by plan and the commands."""
 
     def __init__(self, topology: Topology, seen: Callable[[Key], Seen | None], record: ReadRecord) -> None:
         self._topology, self._seen, self._record = topology, seen, record
@@ -68,7 +68,7 @@ class Consequences:
         return seen is not None and differs_from_backup(seen.desired)
 
     async def of_removal(self, document: SpecDocument) -> tuple[EffectView, ...]:
-        """What goes with the key."""
+        """The effects of deleting the object."""
         if document.fault:
             return ()
         spec = spec_of(document.spec)
@@ -132,7 +132,7 @@ def _of_service(
     """During a rollout, some tasks run the `followed` spec and the others still run the `settled` one."""
     there = sum(member.wanted for member in observed.members)
     if spec.mode == "global" != followed.mode:
-        return of_replicas(there, 0, current=0)  # how many nodes fit, the Swarm will tell
+        return of_replicas(there, 0, current=0)  # only the Swarm knows how many nodes match
     is_rolling = _is_other_service(settled, followed)
     old = sum(max(0, member.running - member.updated) for member in observed.members) if is_rolling else 0
     counts = ((settled, old), (followed, max(0, there - old)))
@@ -152,7 +152,7 @@ def _of_containers(followed: WorkloadSpec, settled: WorkloadSpec, spec: Workload
 
 
 def of_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectView, ...]:
-    """What becomes of members that are there before their key is, such as those of a state that was lost."""
+    """The effects on members that predate their object, for example after the state was lost."""
     if not desired.in_place or not isinstance(spec, WorkloadSpec):
         return of_members(desired, observed, Ledger())
     there = sum(member.running for member in observed.members)
@@ -161,12 +161,12 @@ def of_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectVi
 
 
 def _pause(before: SpecDocument | None) -> str:
-    """Who stopped roll-outs for longer than until the next spec comes."""
+    """Return the author of a manual pause, or "". An automatic pause ends with the next spec."""
     return before.paused.who if before and before.paused and not before.paused.automatic else ""
 
 
 def _is_other_service(old: WorkloadSpec, new: WorkloadSpec) -> bool:
-    """Whether the Swarm replaces the tasks: for another template, and for other ports (IsTaskDirty of SwarmKit)."""
+    """Whether the Swarm would replace the tasks: the template or the ports differ (SwarmKit's IsTaskDirty)."""
     return old.mode != new.mode or _of_tasks(old) != _of_tasks(new)
 
 
@@ -186,7 +186,7 @@ def _is_other_container(old: WorkloadSpec, new: WorkloadSpec) -> bool:
     return container_spec.render(old, old.image, "") != container_spec.render(new, new.image, "")
 
 
-# --- The dry run: what would be done to what, and why, by the very planner that will do it.
+# --- Dry run
 
 
 class Preview:
@@ -199,7 +199,7 @@ class Preview:
         consequences: Consequences,
         awaits_apply: Callable[[Key], bool],
     ) -> None:
-        """`awaits_apply`: as of Intake, for the same spec would be a new generation then."""
+        """`awaits_apply` tells whether applying an unchanged spec would create a new generation."""
         self._catalog, self._reconciler = catalog, reconciler
         self._consequences, self._awaits_apply = consequences, awaits_apply
 
@@ -265,7 +265,7 @@ def _as_if(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, ag
 
 
 def _pace(before: SpecDocument, spec: Spec, plan: Plan) -> tuple[str, ...]:
-    """How replicas are replaced where the template changes: by a Swarm, or by skep where one has to go first."""
+    """Return a note on how the rollout replaces replicas, if it needs one."""
     if not isinstance(spec, WorkloadSpec):
         return ()
     outdated = [a for a in plan.actions if a.reason is Reason.OUTDATED]
@@ -286,7 +286,7 @@ def _action(plan: Plan, action: Action) -> ActionView:
 
 
 def change_of(before: SpecDocument | None, after: SpecDocument) -> str:
-    """What an apply does, or would do: created, configured or unchanged."""
+    """Classify an apply as created, configured or unchanged."""
     if before is None or before.removed:
         return "created"
     return "unchanged" if before.generation == after.generation else "configured"

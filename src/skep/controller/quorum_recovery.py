@@ -1,4 +1,4 @@
-"""A Swarm that has lost the majority of its managers goes on from one that is left (semantics.md 4.8)."""
+"""Recovers a Swarm that has lost its quorum, from one surviving manager (semantics.md 4.8)."""
 
 import asyncio
 from collections.abc import Sequence
@@ -16,12 +16,12 @@ from skep.ports import Engines
 log = structlog.get_logger()
 
 ANSWER_S = 25.0
-"""A manager whose leader is gone holds each question for up to 20 s."""
+"""Timeout for probing a manager. Without a leader, it blocks requests for up to 20 s."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """A manager, and what its engine says; None where that does not answer."""
+    """A probed manager. `info` is None if it is unreachable."""
 
     name: str
     endpoint: str
@@ -44,7 +44,7 @@ class Asked:
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """The manager that the Swarm goes on from. `managers`: how many there were."""
+    """The manager to recover from. `managers` is the number that the Swarm had."""
 
     name: str
     endpoint: str
@@ -52,14 +52,13 @@ class Survivor:
 
 
 class Recovery:
-    """Asks each time anew: nothing is remembered of a Swarm that is lost."""
+    """Finds a surviving manager and recovers the Swarm from it. Caches nothing."""
 
     def __init__(self, clusters: ClusterBook, engines: Engines) -> None:
         self._clusters, self._engines = clusters, engines
 
     async def survivor(self, cluster: str, wanted: str) -> Survivor:
-        """The manager named `wanted`, or the only one that is left. RefusedError where there is none, or nothing to
-        recover."""
+        """Return the manager `wanted`, or the only survivor. RefusedError if recovery is impossible or needless."""
         names = await self._clusters.names()
         if cluster not in names:
             raise NotFoundError(f"there is no cluster {cluster}; known: {', '.join(names) or 'none'}")
@@ -79,7 +78,7 @@ class Recovery:
         return Asked(manager.name, manager.endpoint, info)
 
     async def go_on_from(self, cluster: str, survivor: Survivor) -> None:
-        """Its Swarm has this one manager from then on."""
+        """Make the survivor the Swarm's only manager."""
         log.warning("recovering the Swarm from one manager", cluster=cluster, manager=survivor.name)
         try:
             await self._engines.engine(survivor.endpoint).recover_swarm()
@@ -88,7 +87,7 @@ class Recovery:
 
 
 def choose(cluster: str, asked: Sequence[Asked], wanted: str) -> Survivor:
-    """No API tells whose log is the newest: where several are left, the user names one."""
+    """Choose the survivor. Docker does not report whose log is newest, so the user must choose among several."""
     if leading := [one.name for one in asked if one.leads]:
         raise RefusedError(
             f"there is nothing to recover: cluster {cluster} has a leader, {leading[0]}. If the other managers have "

@@ -1,4 +1,14 @@
-"""ONE TURN: resolve, observe, plan, check, record, act."""
+"""The reconciler: compares one object with its spec and starts the actions that close the gap.
+
+1. Resolve: the backend translates the spec into desired state.
+2. Observe: list the members, and update the ledger of actions in flight.
+3. Plan: the planner chooses the next actions.
+4. Check: independent rules verify that the plan is safe.
+5. Record: store the actions in the ledger, so that they survive a crash.
+6. Act: start the actions as background tasks.
+
+A reconcile does not wait for its actions. Each action wakes the key when it finishes.
+"""
 
 import asyncio
 import random
@@ -31,13 +41,13 @@ from skep.planner.rollout import why_failed
 from skep.ports import Actuator, Advance, Clock
 from skep.store.documents import SpecDocument
 
-# --- Actions that run: tasks that a key owns, whose end wakes it.
-
 log = structlog.get_logger()
+
+# --- Background actions
 
 
 class Actions:
-    """The running and the just ended actions of all keys. Ended ones are kept until their key has settled them."""
+    """Runs actions as background tasks, and keeps their outcomes until a reconcile has recorded them."""
 
     def __init__(self, group: asyncio.TaskGroup, clock: Clock, wake: Callable[[Key], None]) -> None:
         self._group, self._clock, self._wake = group, clock, wake
@@ -46,7 +56,7 @@ class Actions:
         self._outcomes: dict[Key, dict[str, Outcome]] = {}
 
     def start(self, key: Key, request: str, act: Callable[[], Awaitable[None]]) -> None:
-        """While the core is ending nothing is started: the entry stays in the ledger for the next one."""
+        """Start an action. During shutdown, leave it in the ledger for the next controller."""
         running = self._run(key, request, act)
         try:
             self._group.create_task(running, name=f"{key} {request}")
@@ -59,20 +69,20 @@ class Actions:
         return frozenset(self._running.get(key, ()))
 
     def made(self, key: Key, request: str) -> None:
-        """A running creation has made its member, and starts it yet. Not written down: only who waits for it cares."""
+        """Note that a create action's member exists and is starting. Kept in memory, since it only shows progress."""
         self._made.setdefault(key, set()).add(request)
         self._wake(key)
 
     def phases(self, key: Key) -> dict[str, Phase]:
-        """How far running actions have come beyond what is written down, by request."""
+        """Return the phases that are not stored yet, by request ID."""
         return dict.fromkeys(self._made.get(key, ()), Phase.CREATED)
 
     def outcomes(self, key: Key) -> dict[str, Outcome]:
-        """A copy: what ends later belongs to the next turn."""
+        """Return a copy of the outcomes. Actions that finish later belong to the next reconcile."""
         return dict(self._outcomes.get(key, {}))
 
     def settled(self, key: Key, requests: set[str]) -> None:
-        """These outcomes are written down in the record and need not be kept."""
+        """Drop the outcomes that are now stored in the record."""
         kept = {r: o for r, o in self._outcomes.get(key, {}).items() if r not in requests}
         self._outcomes[key] = kept
         if not kept:
@@ -97,26 +107,26 @@ class Actions:
         self._wake(key)
 
 
-# --- What skep does by itself when a roll has failed: it goes back, or lets it stand still (semantics.md W46, W47).
+# --- Failed rollouts
 
 WHO = "skep"
-"""Who is told to have made such a revision or pause."""
+"""The author of automatic rollbacks and pauses."""
 
 
 class FailedRolls:
-    """The answer to a roll that has failed.
+    """Rolls back or pauses a failed rollout (W46, W47).
 
-    One write of the spec under the leader's term, with compare-and-set: a crash before it changes nothing of what is
-    wanted, and after it there is another generation, or a pause, of which the roll is not asked again.
+    Either is one compare-and-set write of the spec under the leader's term. A crash before the write leaves the spec
+    unchanged. After it, the new generation or the pause prevents a second response.
     """
 
     def __init__(self, catalog: Catalog, records: Records, journal: Journal, clock: Clock) -> None:
         self._catalog, self._records, self._journal, self._clock = catalog, records, journal, clock
 
     async def answer(self, document: SpecDocument, record: Record, desired: Desired, why: str) -> bool:
-        """Whether anything was done, or done by others meanwhile: then the key is to be looked at again.
+        """Handle the failure. Returns True if the spec changed, so that the key needs another reconcile.
 
-        What fails on the way back is never rolled back, but stands still (W47); so does what has nothing to go back to.
+        A failed rollback is paused. So is a rollout with no revision to roll back to (W47).
         """
         if record.settled == document.generation:
             return False
@@ -142,8 +152,8 @@ class FailedRolls:
         if desired.numbered and (
             as_settled(replace(document, paused=pause)).spec != document.spec or is_another(record)
         ):
-            # What ended was of the template that failed; the one that is followed then has its first try at once. This
-            # comes first, for nobody would do it after the pause; a crash in between lets the roll fail once more.
+            # The exits belong to the failed template, so reset the back-off for the previous one. Do it first: nothing
+            # would reset it after the pause, while a crash in between only repeats the failure.
             forgiven = ledger.forgive(record.ledger)
             await self._records.write(replace(record, ledger=replace(forgiven, streak=record.ledger.streak)))
         await self._catalog.set_paused(document, pause, self._records.term)
@@ -154,13 +164,11 @@ class FailedRolls:
         log.info("rollout failed", key=str(document.key), answer=reason, generation=document.generation, why=why)
 
 
-# --- One turn of a key: observe, settle the ledger, plan, check, write the record, start the actions.
-#
-# The turn ends there. What runs on is written down, and wakes the key when it ends.
+# --- Reconciling
 
 
 OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reason.REMOVED})
-"""Why members go or change where the spec is older than they are."""
+"""Reasons for actions that a restored spec would cause if it is older than the members."""
 
 LOSS_NOTICED_S = 20.0
 """A Swarm lists the tasks of a dead node as running until it has missed three heartbeats, 5 s apart."""
@@ -168,8 +176,12 @@ LOSS_NOTICED_S = 20.0
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """The last look at a key, kept in memory for people; `at_s` is monotonic. `rested_s`: for how long before that all
-    was as here; the members are as old as when that began."""
+    """The result of a key's last reconcile, kept in memory for status views.
+
+    at_s: monotonic time of the reconcile.
+    rested_s: how long nothing had changed before `at_s`. Durations in `observed` exclude this time.
+    differs_from_backup: the key is on hold because its members may be newer than the restored backup.
+    """
 
     desired: Desired
     observed: Observed
@@ -182,7 +194,7 @@ class Seen:
 
 @dataclass(frozen=True, slots=True)
 class _Before:
-    """When a listing was begun, and what was running or had ended by then: what ends later belongs to the next turn."""
+    """The state of a key's actions when a listing started. Later outcomes belong to the next reconcile."""
 
     at_s: float
     running: frozenset[str]
@@ -191,7 +203,7 @@ class _Before:
 
 @dataclass(frozen=True, slots=True)
 class _Look:
-    """What is wanted and what is there, as far as it is known now; `listed` is the bare listing."""
+    """Desired and observed state, ready for planning. `listed` is the observation without health durations."""
 
     desired: Desired
     observed: Observed
@@ -200,7 +212,7 @@ class _Look:
 
 @dataclass(frozen=True, slots=True)
 class _Rest:
-    """What a turn saw after which nothing was left to do or to wait for: until one of these differs, nothing is."""
+    """The inputs of the last plan. While they are unchanged, an idle key needs no new plan."""
 
     desired: Desired
     listed: Observed
@@ -209,8 +221,12 @@ class _Rest:
 
 @dataclass(frozen=True, slots=True)
 class Turn:
-    """When to look again by time alone; None is at the next resync. `over`: the key is gone for good. `rested`: all was
-    as at the last look, and that one did not fail."""
+    """The result of a reconcile, for the worker.
+
+    recheck_after_s: when to reconcile again without a wake-up. None waits for the resync.
+    over: the object no longer exists.
+    rested: nothing changed since the previous reconcile, which succeeded.
+    """
 
     recheck_after_s: float | None = None
     over: bool = False
@@ -218,7 +234,7 @@ class Turn:
 
 
 class Reconciler:
-    """Only this acts. One instance serves one level; the caller sees to it that a key has one turn at a time (W2)."""
+    """Reconciles the objects of one backend. The caller must run only one reconcile per key at a time (W2)."""
 
     def __init__(
         self,
@@ -241,7 +257,7 @@ class Reconciler:
         self._drains = Drains(records, self._last_look, clock)
 
     def trouble(self, key: Key) -> str:
-        """Why the last turn of the key failed; empty when it did not."""
+        """Return the error of the key's last reconcile, or "" if it succeeded."""
         return self._troubles.get(key, "")
 
     def seen(self, key: Key) -> Seen | None:
@@ -253,7 +269,7 @@ class Reconciler:
         return {cluster: at_s - since_s for cluster, at_s in self._lost_s.items() if at_s > since_s}
 
     def _note_losses(self, resolved: Resolved, listed: Observed) -> None:
-        """A machine that skep removes is no loss: it was drained first."""
+        """Note machines that stopped unexpectedly. Machines that skep removes were drained, and do not count."""
         seen = self._seen.get(resolved.desired.key)
         if seen is None or resolved.desired.role is None or EVERYTHING in listed.silent:
             return
@@ -267,16 +283,16 @@ class Reconciler:
         return (seen.desired, seen.observed) if seen else None
 
     def keys_on(self, cluster: str) -> tuple[Key, ...]:
-        """Keys that were last seen to live on this cluster, or could not be placed."""
+        """Return the keys last seen on this cluster, and those without a known cluster."""
         return tuple(k for k, seen in self._seen.items() if seen.cluster in (cluster, ""))
 
     async def reconcile(self, key: Key) -> Turn:
-        """One turn. SkepError when it could not be finished: nothing was begun then that is not in the ledger."""
+        """Reconcile the key once. Even if this raises SkepError, every started action is in the ledger."""
         try:
             turn = await self._turn(key)
         except SkepError as error:
             self._troubles[key] = str(error)
-            if not isinstance(error, StaleTermError):  # then somebody else numbers the events
+            if not isinstance(error, StaleTermError):  # the new leader numbers the events now
                 await self._journal.flush()
             raise
         was_in_trouble = self._troubles.pop(key, None) is not None
@@ -315,7 +331,7 @@ class Reconciler:
             )
 
     async def _decided(self, resolved: Resolved, look: _Look, settled: ledgers.Settled, outcomes: set[str]) -> Turn:
-        """Plan, write it down, and begin."""
+        """Plan, store the actions in the ledger, and start them."""
         desired, observed, record, key = look.desired, look.observed, resolved.record, resolved.desired.key
         plan = self._planned(desired, observed, settled.ledger)
         if differs_from_backup(desired):
@@ -340,7 +356,7 @@ class Reconciler:
         return Turn(_sooner(plan.recheck_after_s, resolved.poll_s))
 
     def _is_at_rest(self, resolved: Resolved, before: _Before, listed: Observed) -> bool:
-        """Whether the last turn left nothing to do, to wait for or to count, and nothing differs from what it saw."""
+        """Whether planning can be skipped: nothing is pending, and the inputs of the last plan are unchanged."""
         key = resolved.desired.key
         seen, rest = self._seen.get(key), self._rests.get(key)
         if seen is None or rest is None or seen.plan.actions or seen.plan.recheck_after_s is not None:
@@ -356,14 +372,14 @@ class Reconciler:
         self._sickness.unchanged(key, now_s)
         seen = self._seen[key]
         rested_s = seen.rested_s + now_s - seen.at_s
-        # What stays as it was stays the same object: of ten thousand keys, new ones would keep the collector busy.
+        # Reuse an equal actuator. With 10,000 keys, new objects would keep the garbage collector busy.
         actuator = seen.actuator if seen.actuator == resolved.actuator else resolved.actuator
         self._seen[key] = replace(seen, actuator=actuator, cluster=resolved.cluster, at_s=now_s, rested_s=rested_s)
 
     def _looked(
         self, desired: Desired, listed: Observed, ledger: Ledger, before: _Before
     ) -> tuple[Observed, ledgers.Settled, set[str]]:
-        """What was seen, the ledger after it, and whose outcomes are settled by it."""
+        """Return the observation with health durations, the updated ledger, and the requests that are settled."""
         outcomes = before.outcomes
         observed = self._sickness.timed(desired, listed, before.at_s)
         sight = Sight(desired, observed, before.at_s, before.running, outcomes)
@@ -373,8 +389,10 @@ class Reconciler:
         return observed, settled, set(outcomes) - awaited
 
     async def _let_go(self, key: Key) -> Turn:
-        """The key was freed, or there never was one. What still runs is let finish, and its end brings this back: until
-        then the record says what is under way, for a spec that takes the members back."""
+        """Clean up a key that was freed or never existed.
+
+        Running actions finish first and wake the key again. The record stays until then, in case the spec is reapplied.
+        """
         if self._actions.running(key):
             return Turn()
         await self._records.erase(key)
@@ -383,7 +401,7 @@ class Reconciler:
         return Turn(over=True)
 
     async def _finish(self, document: SpecDocument, world: Sequence[SpecDocument]) -> Turn:
-        """What was kept beside the spec goes first: after a crash in between, the spec brings this turn back."""
+        """Complete a deletion. The spec is deleted last, so that a crash in between repeats this step."""
         await self._level.forgotten(document, world)
         await self._records.erase(document.key)
         if not await self._catalog.forget(document.key, document.generation):
@@ -408,7 +426,10 @@ class Reconciler:
         return plan
 
     async def _as_restored(self, desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
-        """A restored backup may be older than what runs: nothing is changed or removed for it until people say so."""
+        """Whether the restored spec would change or remove members, which may be newer than the backup.
+
+        Such a key waits for the user. Once a key matches its spec, it no longer counts as restored.
+        """
         plan = self._planned(desired, observed, ledger)
         if any(a.reason in OLDER_SPEC for a in plan.actions):
             return replace(desired, hold=_newer_than_the_backup(desired.key))
@@ -437,7 +458,7 @@ class Reconciler:
         return f"{self._rng.getrandbits(64):016x}"
 
     def _announce(self, key: Key, plan: Plan) -> None:
-        """What is done many times is said once."""
+        """Record events for the planned actions. Identical actions share one event."""
         said = Counter((a.kind.value, a.reason.value, explain_action(key.kind, a)) for a in plan.actions)
         for (kind, reason, text), count in said.items():
             told = text if count == 1 else f"{count} × {text}"
@@ -460,9 +481,9 @@ class Reconciler:
         self._actions.start(key, entry.request, act)
 
     async def preview(self, document: SpecDocument, world: Sequence[SpecDocument]) -> tuple[Desired, Observed, Plan]:
-        """What the next turn would do if these were the specs: the same planner on the same values, and no acts.
+        """Plan as if `world` were the stored specs, without acting.
 
-        Holds are left out: they only say that something else comes first. What is refused is not.
+        Temporary holds are ignored, since they only delay the plan. Refusals still apply.
         """
         before = await self._records.glance(document.key)
         resolved = await self._level.resolve(document, before, world)

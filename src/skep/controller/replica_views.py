@@ -1,4 +1,4 @@
-"""One row for each container or task."""
+"""Builds a workload's status rows: one for each container or Swarm task, from the last observation."""
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
@@ -20,8 +20,6 @@ from skep.planner.forecast import LEFT_ALONE, Next, Opening, Outlook
 from skep.planner.members import follows_newest
 from skep.planner.messages import explain_entry
 
-# --- The moment at which somebody asks, and what is yet to come as seen from it.
-
 
 @dataclass(frozen=True, slots=True)
 class Now:
@@ -32,7 +30,7 @@ class Now:
 
 
 def with_next(view: MemberView, coming: Next, now: Now) -> MemberView:
-    """The row with what comes next, and when: on the wall clock, for people."""
+    """Add the next step and its wall-clock time to a row."""
     error = coming.error or view.last_error
     if not coming.at_s:
         return replace(view, next=coming.text, last_error=error)
@@ -41,24 +39,23 @@ def with_next(view: MemberView, coming: Next, now: Now) -> MemberView:
 
 
 def lasting(seconds: float) -> str:
-    """`12 s`, `3 min`, `2 h`: how long something has lasted, for a sentence."""
+    """Format a duration: `12 s`, `3 min`, `2 h`."""
     for unit, size in (("h", 3600), ("min", 60)):
         if seconds >= size:
             return f"{int(seconds // size)} {unit}"
     return f"{int(seconds)} s"
 
 
-# --- What people are shown of a workload's containers: made from the last observation, so that no engine is asked.
+# --- Containers
 
 HERE = "localhost"
-"""Where an engine publishes ports that is reached by a socket of this host."""
+"""The host of published ports for an engine on a local socket."""
 
 _ORDER = (Life.RUNNING, Life.UNKNOWN, Life.PENDING, Life.STOPPED, Life.DEAD, Life.GONE)
 
 
 def with_containers(view: KeyView, seen: Seen, actuator: ContainerActuator, ledger: Ledger, now: Now) -> KeyView:
-    """One row for each container, those that ended last, and for each that is missing; and `host:port` of each port
-    that is published."""
+    """Add a row for each existing or missing container, and `host:port` for each published port."""
     sight, found = actuator.sight(), {f.container.id: f for f in actuator.found}
     silent_s = actuator.silences()
     look = outlook_of(seen, ledger, now, actuator.losses())
@@ -75,24 +72,24 @@ def with_containers(view: KeyView, seen: Seen, actuator: ContainerActuator, ledg
 
 
 def outlook_of(seen: Seen, ledger: Ledger, now: Now, lost_s: Mapping[str, float] | None = None) -> Outlook:
-    """What comes next after the last look."""
+    """Build the forecast from the last reconcile."""
     return Outlook(seen.desired, seen.observed, ledger, seen.plan, seen.at_s, now.monotonic_s, lost_s or {})
 
 
 def _order(member: Member) -> tuple[int, int, str, str]:
-    """By life, then by number: 10 comes after 9."""
+    """Sort by state, then numerically by replica number."""
     slot = member.slot or ""
     return (_ORDER.index(member.life), len(slot), slot, member.id)
 
 
 def names_of(sight: ClusterSight) -> Mapping[str, str]:
-    """What people call each engine: its host's own name where the URL is all that tells it from the others."""
+    """Return unique hostnames to display for engines that would otherwise be shown by URL."""
     often = Counter(e.hostname for e in sight.engines)
     return {e.source: e.hostname for e in sight.engines if "://" in e.source and e.hostname and often[e.hostname] == 1}
 
 
 def hosts_of(sight: ClusterSight) -> Mapping[str, str]:
-    """Where the ports of each engine are published. A classic Swarm's are on nodes whose addresses it does not tell."""
+    """Return the host of each engine's published ports. A classic Swarm does not report its nodes' addresses."""
     if sight.kind is ClusterKind.CLASSIC:
         return {}
     return {e.source: host for e in sight.engines if (host := _host(e.endpoint))}
@@ -135,7 +132,7 @@ class _ContainerRows:
         return with_next(view, self.look.of(member), self.now)
 
     def missing(self, opening: Opening) -> MemberView:
-        """One that is wanted and not there; what makes it says where."""
+        """Build the row of a missing replica. A pending creation supplies its node."""
         entry, ended = opening.entry, self.look.restarts(opening.slot)
         source = entry.source if entry else ""
         view = MemberView(
@@ -156,21 +153,21 @@ class _ContainerRows:
         return tuple(f"{shown}:{published}" for published, _, _ in found.container.ports) if host else ()
 
     def _node(self, found: Found) -> str:
-        """A classic Swarm tells where it has placed each (semantics.md 5.4)."""
+        """Return the container's engine, or its node on a classic Swarm (semantics.md 5.4)."""
         return found.container.node or self.names.get(found.source, found.source)
 
     def _doing(self, entry: Entry | None) -> str:
         return explain_entry(Kind.WORKLOAD, entry) if entry else ""
 
     def _detail(self, member: Member, ended: Failure | None) -> str:
-        """How it ended; of one that runs, how often those before it did."""
+        """Describe the container's state and, unless it has exited, the earlier exits in its slot."""
         if member.life is Life.DEAD or ended is None:
             return member.detail
         history = f"earlier exits: {ended.count}, the last one {ended.message}"
         return "; ".join(text for text in (member.detail, history) if text)
 
     def _error(self, member: Member, ended: Failure | None) -> str:
-        """Why it is not well; else how the last one of its slot ended."""
+        """Return the container's current error, or else the last exit in its slot."""
         silent_s = self.silent_s.get(member.source)
         if member.life is Life.UNKNOWN and silent_s is not None:
             return f"its engine has not answered for {lasting(silent_s)}"
@@ -180,7 +177,7 @@ class _ContainerRows:
 
 
 def _lost(sight: ClusterSight, silent_s: Mapping[str, float]) -> tuple[str, ...]:
-    """W35: engines that are lost. What lived there shows again when they are back."""
+    """Describe the lost engines. Their containers have no rows until they return (W35)."""
     return tuple(
         f"{e.source} is lost: unreachable for {lasting(silent_s.get(e.source, 0.0))}. Its containers are replaced "
         f"elsewhere, and the surplus is removed when it returns ({e.error})"
@@ -190,7 +187,7 @@ def _lost(sight: ClusterSight, silent_s: Mapping[str, float]) -> tuple[str, ...]
 
 
 def _others(actuator: ContainerActuator) -> tuple[str, ...]:
-    """Containers that bear our names and came from another life of the workload."""
+    """Describe the containers that have this workload's name but another UID."""
     if not actuator.foreign:
         return ()
     places = ", ".join(sorted({f.source for f in actuator.foreign}))
@@ -199,10 +196,10 @@ def _others(actuator: ContainerActuator) -> tuple[str, ...]:
     )
 
 
-# --- What people are shown of a service's tasks: how each replica is, what befell it, and what the Swarm does next.
+# --- Swarm tasks
 
 RESTART_DELAY_S = 5.0
-"""What Swarm waits before it starts the next task of a slot, as skep leaves it (semantics.md W31)."""
+"""Swarm's default delay before it replaces a task. skep does not change it (W31)."""
 
 _NEXT = {
     "new": "placed",
@@ -214,11 +211,11 @@ _NEXT = {
     "ready": "started",
     "starting": "counts as available when its health check passes",
 }
-"""By the state of a task that shall run."""
+"""The next step of a live task, by its state."""
 
 
 async def with_tasks(view: KeyView, actuator: ServiceActuator, now: Now) -> KeyView:
-    """One row for each task that shall run, and for each replica of which the last one has ended for good."""
+    """Add a row for each live task, and for each replica whose last task has no successor."""
     nodes = await _nodes(actuator.workload)
     shown = _TaskRows(view, actuator.workload, nodes, now).rows(_by_place(actuator.tasks))
     running = [t for t in actuator.tasks if t.runs]
@@ -235,7 +232,7 @@ async def _nodes(workload: Workload) -> Mapping[str, Node]:
 
 
 def _by_place(tasks: Sequence[Task]) -> Mapping[tuple[int, str], Sequence[Task]]:
-    """The tasks of each replica, the oldest first: a global service has one on each node, and no slots."""
+    """Group tasks by replica, oldest first. A global service has no slots, so its tasks are grouped by node."""
     found: dict[tuple[int, str], list[Task]] = {}
     for task in sorted(tasks, key=lambda t: (t.created_s, t.id)):
         found.setdefault((task.slot, "" if task.slot else task.node_id), []).append(task)
@@ -250,7 +247,7 @@ class _TaskRows:
     now: Now
 
     def rows(self, places: Mapping[tuple[int, str], Sequence[Task]]) -> list[MemberView]:
-        """Of each replica. The Swarm may scale down any of them, and what such a one left behind is not shown."""
+        """Build the rows, omitting replicas that were scaled down. The Swarm may scale down any slot."""
         live = sum(_is_live(tasks) for tasks in places.values())
         spare = len(places) if self.workload.spec.mode == "global" else self.workload.spec.count - live
         found: list[MemberView] = []
@@ -262,18 +259,20 @@ class _TaskRows:
         return found
 
     def _is_told(self, task: Task) -> bool:
-        """Whether one that is the last of its replica, and not to run any more, is still of interest."""
+        """Whether to show the last task of a replica that has no live task."""
         return task.desired_state != "remove" and (task.state in BY_ITSELF or self._was_stopped(task))
 
     def _was_stopped(self, task: Task) -> bool:
-        """By the Swarm, which makes no other: one of a job, or of what may end only so often (W38)."""
+        """Whether the Swarm stopped the task without replacing it, in a job or under a restart limit (W38)."""
         spec, node = self.workload.spec, self.nodes.get(task.node_id)
         counts = spec.restart.once or (spec.restart.attempts_max and (node is None or may_run(spec, node)))
         return bool(counts) and task.state in ENDED - BY_ITSELF
 
     def _row(self, task: Task, others: Sequence[Task]) -> MemberView:
-        """`others` are those of the same replica that the Swarm remembers, five unless it was told otherwise.
-        Tasks of another release are neither restarts nor errors of this one."""
+        """Build a task's row. `others` is the replica's task history, five tasks by default.
+
+        Tasks of another release do not count as restarts or errors.
+        """
         node, running = self.nodes.get(task.node_id), task.state == "running"
         ended = [t for t in others if t.state in BY_ITSELF]
         error = error_of(self.workload.spec, task)
@@ -298,7 +297,7 @@ class _TaskRows:
         )
 
     def _next(self, task: Task, ended: Sequence[Task]) -> tuple[str, float]:
-        """What the Swarm does with it, and when on the wall clock; 0 where no time decides."""
+        """Return the Swarm's next step for the task, and its wall-clock time or 0."""
         if self.view.removed:
             return "removed", 0.0
         if task.desired_state == "ready":

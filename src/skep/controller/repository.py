@@ -1,4 +1,8 @@
-"""Stored specs, records and events."""
+"""Reads and writes the stored specs, records and events.
+
+A spec is the user's declaration. A record is the reconciler's state for it: conditions, ledger and pinned image. Both
+are written with compare-and-set, records only under the leader's term.
+"""
 
 import asyncio
 from bisect import bisect_left
@@ -39,22 +43,24 @@ from skep.store.documents import (
     spec_path,
 )
 
-# --- The accepted specs: reading them, and writing them with compare-and-set.
+log = structlog.get_logger()
+
+# --- Specs
 
 D = TypeVar("D", SpecDocument, SpecDocument | None)
 
 
 class OtherGenerationError(ConflictError):
-    """A key is not at the generation that was asked for."""
+    """The object is not at the expected generation."""
 
 
 LIVES_MAX = 100
-"""So many lives of a name are known as ours while their removal is not over; members of others are left alone."""
+"""Maximum UIDs remembered of predecessors that are still being deleted. Members of older ones are unmanaged."""
 
 
 @dataclass(frozen=True, slots=True)
 class Author:
-    """Who asks, when (wall time) and why: empty where he did not say."""
+    """The author of a change, its wall-clock time, and an optional reason."""
 
     who: str
     when_s: float
@@ -62,10 +68,7 @@ class Author:
 
 
 def found(world: Sequence[SpecDocument], key: Key) -> SpecDocument | None:
-    """The document of `key` in a listing of the catalog's, which is in order, for who acts on what it says.
-
-    RefusedError where that can't be read.
-    """
+    """Find `key` in a sorted list of documents. Raises RefusedError if its spec is unreadable."""
     place = bisect_left(world, str(key), key=lambda document: str(document.key))
     document = world[place] if place < len(world) and world[place].key == key else None
     if document is not None and document.fault:
@@ -74,7 +77,7 @@ def found(world: Sequence[SpecDocument], key: Key) -> SpecDocument | None:
 
 
 class Catalog:
-    """`history` revisions of templates are kept of each spec (semantics.md W48, control/retention.py)."""
+    """The stored specs. Each keeps `history` revisions of its template (W48)."""
 
     def __init__(self, store: Store, history: int) -> None:
         self._store, self._history = store, history
@@ -93,14 +96,14 @@ class Catalog:
         return document
 
     async def sound(self, key: Key) -> SpecDocument:
-        """The same for those who go on from what it says; RefusedError where that can't be read."""
+        """Like `require`, but raises RefusedError if the spec is unreadable."""
         document = await self.require(key)
         if document.fault:
             raise RefusedError(f"{key}: {document.fault}")
         return document
 
     async def list(self, kind: Kind | None = None) -> tuple[SpecDocument, ...]:
-        """In order of the keys' texts. The same object until one of them is written: every turn asks for it."""
+        """Return the specs, sorted by key. Cached until the next write, since every reconcile calls this."""
         prefix = f"spec/{kind}/" if kind else "spec/"
         listed = await self._store.list(prefix)
         known = self._listings.get(prefix)
@@ -128,11 +131,10 @@ class Catalog:
         resolve: bool = False,
         only: int | None = None,
     ) -> SpecDocument:
-        """Accept a spec: generation + 1, or 1 under a new `uid`. The same as now is none, unless wanted `again` or its
-        image is to be resolved again. OtherGenerationError: the key is not at the generation `only`.
+        """Store a spec as the next generation. A new object gets `uid`; a freed one keeps its UID and members.
 
-        A key that was freed goes on where it was, so that its members are its own again. Who asks for the same key
-        meanwhile is next: ConflictError comes from other processes alone.
+        An unchanged spec is stored only with `again` or `resolve`. Raises OtherGenerationError unless the key is at
+        generation `only`. Calls for one key are serialised, so they do not conflict with each other.
         """
         turn = self._turns.setdefault(key, asyncio.Lock())
         async with turn:
@@ -167,7 +169,7 @@ class Catalog:
         return document
 
     async def before(self, key: Key) -> SpecDocument | None:
-        """What the next write of the key goes on from: its spec, or the one under which it was freed."""
+        """Return the key's current document, or the one it had when it was freed."""
         return await self.get(key) or await self._freed(key)
 
     async def _freed(self, key: Key) -> SpecDocument | None:
@@ -175,7 +177,7 @@ class Catalog:
         return decode_spec(key, stored.value) if stored else None
 
     async def free(self, document: SpecDocument) -> bool:
-        """Drop a spec whose members shall stay, and remember whose they are; False if it was changed meanwhile."""
+        """Move a spec to the freed specs, which remember who owns the members. False after a concurrent change."""
         stored = await self._store.get(spec_path(document.key))
         if stored is None or self._document(stored) != document:
             return False
@@ -188,9 +190,9 @@ class Catalog:
         return True
 
     async def mark_removed(self, key: Key, author: Author, *, again: bool = False) -> SpecDocument:
-        """Ask that nothing of the key be left. The document goes when its last member has.
+        """Mark the object for deletion. The document stays until its last member is removed.
 
-        What was asked for already is no new generation, unless it is wanted `again`.
+        A repeated deletion creates a new generation only with `again`.
         """
         stored = await self._store.get(spec_path(key))
         if stored is None:
@@ -211,8 +213,10 @@ class Catalog:
         return document
 
     async def undo(self, before: SpecDocument, spec: bytes, author: Author, term: int) -> SpecDocument:
-        """Go back by ourselves: a generation of its own, marked as automatic. ConflictError: it is not as `before`;
-        StaleTermError: `term` is over, and so is what was seen under it."""
+        """Store an automatic rollback as a new generation.
+
+        Raises ConflictError if the document is no longer `before`, and StaleTermError if `term` has ended.
+        """
         revision = Revision(before.generation + 1, author.who, author.when_s, spec, why=author.why, automatic=True)
         history = await self._extended(before, revision)
         after = replace(before, generation=revision.generation, spec=spec, history=history, resolve=0)
@@ -220,8 +224,7 @@ class Catalog:
         return after
 
     async def set_paused(self, before: SpecDocument, paused: Pause | None, term: int | None = None) -> None:
-        """Neither a generation nor a revision: what is wanted stays the same. Errors as of `undo`; what people ask for
-        is of no term."""
+        """Set or clear the pause, without a new generation. Raises like `undo`. Users' requests have no `term`."""
         await self._replace(before, replace(before, paused=paused), term)
 
     async def _replace(self, before: SpecDocument, after: SpecDocument, term: int | None) -> None:
@@ -231,7 +234,7 @@ class Catalog:
         await self._store.put(stored.key, encode(after), version=stored.version, term=term)
 
     async def forget(self, key: Key, generation: int) -> bool:
-        """Drop the spec, unless a newer generation was accepted meanwhile; False when it was."""
+        """Delete the spec. Returns False instead if a newer generation exists."""
         stored = await self._store.get(spec_path(key))
         if stored is None:
             return True
@@ -243,8 +246,7 @@ class Catalog:
         return True
 
     async def _completed(self, before: D) -> D:
-        """What a document that can't be read does not tell of the life of its key, the record may: whose members are
-        there."""
+        """Fill in the generation and UID of an unreadable document from its record."""
         if before is None or not before.fault:
             return before
         followed = await self._followed(before.key)
@@ -266,7 +268,7 @@ class Catalog:
 
 
 def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> None:
-    """OtherGenerationError unless the key is at this generation, or not there for 0."""
+    """Raise OtherGenerationError unless the key is at this generation. 0 means that it must not exist."""
     if document is None or (document.removed and not wanted):
         if wanted:
             raise OtherGenerationError(
@@ -281,7 +283,7 @@ def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> 
 
 
 def is_wanted(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
-    """Whether nothing new is asked for. What was adopted once stays so under the same spec."""
+    """Whether applying `spec` would change nothing. Omitting `adopt` is not a change."""
     return not before.removed and not before.fault and is_same(before.spec, spec) and (before.adopt or not adopt)
 
 
@@ -298,18 +300,19 @@ def lives_after(before: SpecDocument | None) -> tuple[str, ...]:
     return (before.uid, *before.lives)[:LIVES_MAX]
 
 
-# --- Records under the leader's term: read once, written only when they changed, with compare-and-set.
+# --- Records
 
-log = structlog.get_logger()
 
 RESTORED_PATH = "restored"
-"""There once a backup was restored (adapters/state_backup.py). From the next start on it holds the keys whose specs may
-be older than what runs, with their generations."""
+"""Marker written by a restore (`store/backup.py`).
+
+The next start fills it with the keys and generations whose specs may be older than their members.
+"""
 
 
 @dataclass(slots=True)
 class _Together:
-    """Phases that are written down with one write, by the action that asked first. `error`: why that failed."""
+    """Phases stored in one write by the first action that asked. `error` is set if the write failed."""
 
     phases: dict[str, Phase] = field(default_factory=dict)
     over: asyncio.Event = field(default_factory=asyncio.Event)
@@ -317,15 +320,15 @@ class _Together:
 
 
 class Records:
-    """Only the leader writes records, so that what it wrote last is what there is: they are cached.
+    """The stored records. Only the leader writes them, so they can be cached.
 
-    A conflict means that this is not so; the cache is dropped and the turn repeated.
+    After a write conflict, the cached record is dropped and the reconcile is retried.
     """
 
     def __init__(
         self, store: Store, clock: Clock, term: int, changed: Callable[[Key], None] = lambda key: None
     ) -> None:
-        """`changed` is called with the key of each record that was written. `term` stays as it is."""
+        """`changed` is called with the key of each written record."""
         self._store, self._clock, self.term, self._changed = store, clock, term, changed
         self._cache: dict[Key, tuple[Record, int]] = {}
         self._made_in: dict[Key, str] = {}
@@ -334,7 +337,7 @@ class Records:
         self._restored: dict[str, int] = {}
 
     async def read(self, key: Key) -> Record:
-        """An empty record where there is none yet."""
+        """Return the key's record, or an empty one if none is stored."""
         if key not in self._cache:
             self._keep(*await self._stored(key))
         return self._cache[key][0]
@@ -344,14 +347,11 @@ class Records:
         self._made_in[record.key] = record.made_in
 
     def made_in(self, key: Key) -> str:
-        """The cluster that the key's members were made on; empty while there are none, or the record was never read."""
+        """Return the cluster of the key's members, or "" if it has none or the record was never read."""
         return self._made_in.get(key, "")
 
     async def glance(self, key: Key) -> Record:
-        """The same for a question, of which nothing is kept: people may ask for names that never come to be.
-
-        Of a record that can't be read as a whole it is what can be told.
-        """
+        """Read without caching, since users may ask for keys that never exist. Salvages an unreadable record."""
         known = self._cache.get(key)
         if known is not None:
             return known[0]
@@ -373,7 +373,7 @@ class Records:
         return decode_record(stored.value, mono_s, wall_s, RESTART_CAP_S), stored.version
 
     async def mend(self, key: Key) -> None:
-        """Keep what can be told of a record that can't be read as a whole: somebody has asked for the key anew."""
+        """Replace an unreadable record with the parts that can be salvaged."""
         stored = None if key in self._cache else await self._store.get(record_path(key))
         if stored is None:
             return
@@ -385,14 +385,14 @@ class Records:
             await self._put(self._cache[key][0])
 
     async def keys(self) -> tuple[Key, ...]:
-        """Those that have a record, in byte order."""
+        """Return the keys that have a record, in byte order."""
         return tuple(Key.parse(s.key.removeprefix("record/")) for s in await self._store.list("record/"))
 
     async def recall(self, known: Collection[Key]) -> None:
-        """Read the records of the keys that are known: no turn may take members of one for being nowhere.
+        """Load the records at startup, so that every object's cluster is known before the first reconcile.
 
-        The record of a key that was freed while it was acted on goes when that ends; a crash before leaves it. After a
-        restore from a backup, what was under way then is long over: it is forgotten, and all is looked at anew.
+        Erases records without a spec, which a crash after a free can leave. After a restore, drops the actions that
+        were in flight at the time of the backup.
         """
         restored = await self._store.get(RESTORED_PATH)
         told = msgspec.json.decode(restored.value, type=int | dict[str, int]) if restored else {}
@@ -407,19 +407,19 @@ class Records:
                 if is_restored:
                     await self._put(replace(record, ledger=_at_rest(record.ledger)))
                     self._restored[str(key)] = record.observed_generation
-            except (RefusedError, msgspec.MsgspecError) as error:  # only its own turns are in trouble
+            except (RefusedError, msgspec.MsgspecError) as error:  # affects only this key
                 log.warning("a record can't be read", key=str(key), error=str(error))
         if is_restored:
             await self._write_restored()
 
     async def is_restored(self, key: Key, generation: int) -> bool:
-        """Whether this generation came from a backup, and what runs may be newer."""
+        """Whether this generation came from a backup, so that the members may be newer."""
         if self._restored.get(str(key), generation) != generation:
             await self.confirm(key)
         return str(key) in self._restored
 
     async def confirm(self, key: Key) -> None:
-        """The key is as the backup says, or has a newer generation."""
+        """Clear the key's restore marker: it matches the backup, or has a newer generation."""
         if self._restored.pop(str(key), None) is not None:
             await self._write_restored()
 
@@ -442,10 +442,10 @@ class Records:
                 await self._put(merged)
 
     async def advance(self, key: Key, request: str, phase: Phase) -> None:
-        """Write down the phase that an action is about to attempt; StaleTermError forbids the attempt.
+        """Store the phase that an action is about to attempt. After StaleTermError, the action must stop.
 
-        Written even where nothing changes: only the store can tell whether this term still holds. Actions of a key that
-        ask at the same moment, or while the record is being written, share the next write.
+        Writes even an unchanged phase, since only the store can verify the term. Concurrent calls for one key share a
+        write.
         """
         waiting = self._together.get(key)
         if waiting is None:
@@ -457,7 +457,7 @@ class Records:
             raise waiting.error
 
     async def _write_together(self, key: Key, request: str, phase: Phase) -> None:
-        """Let all who are about to ask do so, then write for all of them."""
+        """Yield so that other actions can join the batch, then write it."""
         together = self._together[key] = _Together({request: phase})
         try:
             await asyncio.sleep(0)
@@ -488,14 +488,14 @@ class Records:
         self._changed(record.key)
 
     async def erase(self, key: Key) -> None:
-        """Nothing of the key is left to be remembered."""
+        """Delete the record from the store and the cache."""
         await self._store.delete(record_path(key), term=self.term)
         self.forget(key)
 
     async def let_go(self, key: Key) -> None:
-        """The key was freed: nothing of it is remembered, unless something is under way whose end has to be noted."""
+        """Erase the record of a freed key, unless actions are still in flight."""
         async with self._locks.setdefault(key, asyncio.Lock()):
-            with suppress(RefusedError):  # a newer skep wrote it: it is erased when the key's turns end
+            with suppress(RefusedError):  # written by a newer skep; the key's last reconcile erases it
                 if not (await self.glance(key)).ledger.entries:
                     await self.erase(key)
 
@@ -506,7 +506,7 @@ class Records:
 
 
 def _at_rest(ledger: Ledger) -> Ledger:
-    """What outlives all actions: what was applied, and what has ended for good."""
+    """Return the ledger with only its lasting facts: the applied template, completions and exits."""
     return Ledger(
         applied=ledger.applied, completed=ledger.completed, completed_of=ledger.completed_of, ended=ledger.ended
     )
@@ -520,16 +520,16 @@ def _with_phases(ledger: Ledger, stored: Ledger) -> Ledger:
     return replace(ledger, entries=entries)
 
 
-# --- Events: one line for each decision that changed something, kept in the store for people.
+# --- Events
 
 MESSAGE_MAX = 16_000
-"""Characters of an event."""
+"""Maximum characters of an event's message."""
 BATCH = 100
-"""Events that are written side by side: a store writes what comes together as one."""
+"""Events written concurrently, so that the store can commit them together."""
 
 
 class Journal:
-    """The last `kept` events. They are written with `flush`, at the end of each turn: of one that fails, too."""
+    """The last `kept` events. Every reconcile, even a failed one, ends by storing them with `flush`."""
 
     def __init__(self, store: Store, clock: Clock, kept: int) -> None:
         self._store, self._clock, self._kept = store, clock, kept
@@ -539,7 +539,7 @@ class Journal:
         self._writing = False
 
     async def load(self) -> None:
-        """Take up the numbering where the last controller left it. What can't be read is left out."""
+        """Load the stored events and continue their numbering. Skips unreadable events."""
         for stored in (await self._store.list("event/"))[-self._kept :]:
             with suppress(RefusedError):
                 self._events.append(decode(Event, stored.value))
@@ -553,9 +553,9 @@ class Journal:
         return event
 
     async def flush(self) -> None:
-        """Write what was said and forget what is older than the last `kept`; without a store, try at the next turn.
+        """Store new events and delete expired ones. If the store fails, the next flush retries.
 
-        Whoever comes while another writes leaves the rest to that one.
+        Returns at once if another flush is running, which then stores these events too.
         """
         if self._writing:
             return
@@ -573,11 +573,11 @@ class Journal:
             self._writing = False
 
     async def _write(self, event: Event) -> None:
-        """Together with the end of the one that it drives out: the disk is waited for once."""
+        """Store the event and delete the oldest concurrently, so that both share one disk write."""
         old = event.seq - self._kept
         ended = [self._store.delete(event_path(old))] if old > 0 else []
         await asyncio.gather(self._store.put(event_path(event.seq), encode(event)), *ended)
 
     def since(self, seq: int, key: str = "") -> tuple[Event, ...]:
-        """Events after `seq`, oldest first; only those of `key` where one is named."""
+        """Return the events after `seq`, oldest first, optionally of one key."""
         return tuple(e for e in self._events if e.seq > seq and key in ("", e.key))

@@ -1,4 +1,8 @@
-"""History: retention, diff, rollback target, pause."""
+"""Revision history: rollback targets, retention, paused rollouts and diffs.
+
+The *settled* template is the last one that all members followed. The *begun* template is the last one whose rollout
+started.
+"""
 
 import json
 import math
@@ -18,18 +22,17 @@ from skep.specs.fields import with_octal_modes
 from skep.specs.hidden_values import hidden_text, looks_secret
 from skep.store.documents import Pause, SpecDocument, is_readable, spec_of
 
-# --- Going back: what an older revision said, with the count of today (semantics.md W48).
+# --- Rollback
 
 COMPLETE_MAX = 50
-"""Generations that are remembered as complete; more than revisions are kept, unless somebody asks for that."""
+"""Maximum generations remembered as complete. This exceeds the default history length."""
 
 
 def revision_to(document: SpecDocument, generation: int | None, complete: Collection[int] = ()) -> Revision:
-    """The revision of this number; without one, the newest before that was complete, and says another thing than the
-    spec of today, its count left out. NotFoundError where it is not kept (any more), RefusedError where it was a
-    removal.
+    """Return the revision to roll back to: `generation`, or the latest complete one with another template.
 
-    `complete`: generations that all members followed. Of those before the first of them nobody knows.
+    `complete` lists the generations that all members followed. Revisions older than all of these are assumed complete.
+    Raises NotFoundError if the revision is not kept, and RefusedError if it is a deletion or unreadable.
     """
     if generation is None:
         return _last_other(document, complete)
@@ -45,19 +48,18 @@ def revision_to(document: SpecDocument, generation: int | None, complete: Collec
 
 
 def complete_ones(record: Record) -> Collection[int]:
-    """As `revision_to` takes them; 0 where none was."""
+    """Return the complete generations for `revision_to`. (0,) means that none has completed."""
     return record.complete or ((record.settled,) if record.observed_generation else ())
 
 
 def with_complete(record: Record, generation: int) -> tuple[int, ...]:
-    """Those of the record, and this one."""
+    """Return the record's complete generations, with `generation` added."""
     before = record.complete or ((record.settled,) if record.settled else ())
     return before if generation in before else (*before, generation)[-COMPLETE_MAX:]
 
 
 def _last_other(document: SpecDocument, complete: Collection[int]) -> Revision:
-    """What failed, and was undone for it, is gone back to only by its number (W47); so is the same under another count
-    that came before it."""
+    """Find the default rollback target. Skips a template that was rolled back automatically, at any count (W47)."""
     present, undone = spec_of(document.spec), b""
     for newer, older in pairwise(document.history):
         if older.removed or not is_readable(older.spec):
@@ -77,17 +79,17 @@ def _last_other(document: SpecDocument, complete: Collection[int]) -> Revision:
 
 
 def same_but_for_count(one: bytes, other: bytes) -> bool:
-    """Whether two specs, as canonical text, are one template: they differ in no more than the count."""
+    """Whether two canonical specs differ at most in their count."""
     return one == other or to_json(sized_like(spec_of(one), spec_of(other))) == other
 
 
 def is_automatic(document: SpecDocument) -> bool:
-    """Whether its newest generation was made by skep, to go back from one that failed (W47)."""
+    """Whether the newest generation is an automatic rollback (W47)."""
     return bool(document.history) and document.history[0].automatic
 
 
 def failure_action(document: SpecDocument, spec: WorkloadSpec) -> Literal["", "pause", "rollback"]:
-    """What becomes of a roll that fails; empty where it just goes on. What goes back is never rolled back itself."""
+    """Return the response to a failed rollout, or "" to continue. An automatic rollback is never rolled back."""
     action = spec.updating.failure_action
     if spec.restart.once:
         return ""
@@ -97,19 +99,19 @@ def failure_action(document: SpecDocument, spec: WorkloadSpec) -> Literal["", "p
 
 
 def never_again(spec: WorkloadSpec) -> WorkloadSpec:
-    """The same for a Swarm that goes back: it shall not go back from that to what has failed (W47)."""
+    """Make the Swarm pause a failed rollback, instead of returning to the template that failed first (W47)."""
     return replace(spec, updating=replace(spec.updating, failure_action="pause"))
 
 
 def told_of(desired: Desired, document: SpecDocument) -> Desired:
-    """`desired` with the reason for which its generation is one that goes back, if it is."""
+    """Add the reason for an automatic rollback to `desired`, if this generation is one."""
     return replace(desired, undone=document.history[0].why) if is_automatic(document) else desired
 
 
 def sized_like(spec: Spec, present: Spec) -> Spec:
-    """`spec` with the count of `present`, as Deployments go back: who scaled since then did it for a reason.
+    """Return `spec` with the count of `present`. As in Kubernetes, a rollback does not undo scaling.
 
-    What was counted in another way then (a group by its Size or its LogicalIDs, a workload globally) keeps its own.
+    `spec` keeps its count if the two are sized differently: Size and LogicalIDs, or replicated and global.
     """
     if isinstance(spec, WorkloadSpec):
         alike = isinstance(present, WorkloadSpec) and spec.mode == present.mode == "replicated"
@@ -120,15 +122,14 @@ def sized_like(spec: Spec, present: Spec) -> Spec:
     return replace(spec, allocation=present.allocation) if alike else spec
 
 
-# --- Which revisions are kept: so many templates, however often the count was changed in between (semantics.md W48).
+# --- Retention
 
 
 def kept(history: Sequence[Revision], most: int, needed: Collection[int]) -> tuple[Revision, ...]:
-    """Of `history`, newest first, what stays: at most 2 × `most` and those that are `needed`.
+    """Return the revisions to keep, newest first.
 
-    The newest `most` that changed the template, as a Deployment keeps so many ReplicaSets, and as many of those that
-    changed no more than the count: one is never dropped for the other. `needed` are generations whose template skep may
-    have to go back to (W47, W49); where such a one was not kept, it is the template that it had.
+    Keeps the newest `most` template changes and up to `most` count changes, so scaling never evicts a template (W48).
+    Also keeps the templates of the `needed` generations, which skep may have to return to (W47, W49).
     """
     if len(history) <= most:
         return tuple(history)
@@ -144,28 +145,28 @@ def kept(history: Sequence[Revision], most: int, needed: Collection[int]) -> tup
 
 
 def revision_at(history: Sequence[Revision], generation: int) -> Revision | None:
-    """The revision of this generation, or of the template that it had; None where neither is kept and readable.
+    """Return the revision with this generation's template, or None if it is dropped or unreadable.
 
-    What is not kept while older ones are changed no more than the count.
+    A generation missing between kept revisions changed only the count.
     """
     found = next((r for r in history if r.generation <= generation), None)
     return found if found is not None and is_readable(found.spec) else None
 
 
 def _is_template(revision: Revision, before: Revision | None) -> bool:
-    """Whether it is another than the one `before` it in more than the count, or says what skep did."""
+    """Whether the revision changes more than the count, or is an automatic rollback."""
     if before is None or revision.removed or before.removed or revision.automatic:
         return True
     return not same_but_for_count(before.spec, revision.spec)
 
 
-# --- Roll-outs that stand still (semantics.md W49): which template a paused key follows meanwhile.
+# --- Paused rollouts
 
 
 def begin(
     document: SpecDocument, record: Record, who: str, when_s: float, why: str, *, automatic: bool = False
 ) -> Pause:
-    """The pause of a key as it is now."""
+    """Create a pause that captures the begun and settled templates (W49)."""
     return Pause(
         who,
         when_s,
@@ -182,7 +183,7 @@ def _spec_at(history: Sequence[Revision], generation: int, otherwise: bytes) -> 
 
 
 def paused_by(document: SpecDocument) -> str:
-    """Who paused its roll-outs, and why; empty where nobody did."""
+    """Describe who paused the rollouts and why, or return "" if they are not paused."""
     pause = document.paused
     if pause is None:
         return ""
@@ -190,9 +191,10 @@ def paused_by(document: SpecDocument) -> str:
 
 
 def as_settled(document: SpecDocument) -> SpecDocument:
-    """What members that are replaced follow while it is paused: the last template that all of them followed, with the
-    count of today. So nothing that fails is replaced by what was being rolled out. What is a job, or was one, follows
-    what it has begun: going back and on again would run twice what has completed (W54)."""
+    """Return the spec for replacement members. While paused, it is the settled template with the current count.
+
+    If either template is a job, the begun one is used: switching back and forth would rerun completed work (W54).
+    """
     pause = document.paused
     if pause is None:
         return document
@@ -200,8 +202,10 @@ def as_settled(document: SpecDocument) -> SpecDocument:
 
 
 def settled_spec(document: SpecDocument, record: Record) -> bytes | None:
-    """The newest spec that all members followed, with today's count; None where the history has forgotten it, or it was
-    a job: nobody is served by that, and what has completed is not run twice unasked (W54)."""
+    """Return the settled template with the current count.
+
+    None if it is no longer in the history, or is a job: completed work must not run again unasked (W54).
+    """
     found = revision_at(document.history, record.settled)
     if found is None or found.removed or is_job(found.spec):
         return None
@@ -209,14 +213,16 @@ def settled_spec(document: SpecDocument, record: Record) -> bytes | None:
 
 
 def is_job(template: bytes) -> bool:
-    """Whether what this spec makes is to end by itself, once."""
+    """Whether the spec is a workload that runs to completion."""
     spec = spec_of(template)
     return isinstance(spec, WorkloadSpec) and spec.restart.once
 
 
 def as_begun(document: SpecDocument) -> SpecDocument:
-    """What a service that is changed in place follows while it is paused: the last template that it was given, with the
-    count of today. The Swarm carries to its end what it has begun: it can't be told to stand still."""
+    """Return the spec for a Swarm service. While paused, it is the begun template with the current count.
+
+    A Swarm cannot be told to pause an update that it has started.
+    """
     return _with(document, document.paused.begun) if document.paused else document
 
 
@@ -227,7 +233,10 @@ def _with(document: SpecDocument, template: bytes) -> SpecDocument:
 
 
 def standing_still(desired: Desired, document: SpecDocument, followed: SpecDocument, *, waits: bool = False) -> Desired:
-    """`desired` was made of `followed`, and `document` is what is asked for. `waits`: so does another image."""
+    """Add the pause and rollback state of `document` to `desired`, which was built from `followed`.
+
+    `waits`: a request to resolve the image again is pending.
+    """
     pause, desired = document.paused, told_of(desired, document)
     if pause is None or document.removed:
         return desired
@@ -235,28 +244,30 @@ def standing_still(desired: Desired, document: SpecDocument, followed: SpecDocum
     return replace(desired, paused=paused_by(document), withheld=withheld, given_up=pause.automatic)
 
 
-# --- What a spec says other than another: each field with its old and new value, of secrets the name alone.
+# --- Diffs
 
 _NOTHING = object()
 
 _PLUGIN = re.compile(r"Properties\.(Instance|Flavor)\.Properties\b")
-"""What only a plugin understands."""
+"""Paths of plugin-specific properties."""
 
 _FREE = re.compile(r"(Args|Command|Labels|HealthCheck)\b")
-"""Fields of a workload in which people may write a secret."""
+"""Workload fields that may contain secrets."""
 
 
 def changes(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[str, ...]:
-    """The same in words: `Image web:1 -> web:2`."""
+    """Describe each changed field: `Image web:1 -> web:2`."""
     return tuple(explain_field(field) for field in fields(before, after, hidden=hidden))
 
 
 def fields(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[FieldView, ...]:
-    """In the order of the newer spec, then what is in the older one alone. hidden: for viewers, who read no Properties
-    of plugins."""
+    """Return the changed fields in the new spec's order, then the removed ones. Secret values are omitted.
+
+    `hidden` also omits the values of plugin properties, for the viewer role.
+    """
     try:
         one, other = spec_of(before), spec_of(after)
-    except InvalidError:  # a stored one that can't be read
+    except InvalidError:  # an unreadable stored spec
         return ()
     old, new = (json.loads(with_octal_modes(to_json(spec).decode())) for spec in (one, other))
     found = tuple(_differences(old, new, "", hidden))
@@ -276,7 +287,7 @@ def _differences(before: Any, after: Any, path: str, hidden: bool) -> Iterator[F
         return
     change = "added" if before is _NOTHING else "removed" if after is _NOTHING else "changed"
     old, new = _text(before), _text(after)
-    if old == new and change == "changed":  # a number that was text, or the other way round
+    if old == new and change == "changed":  # only the type changed, such as 1 to "1"
         old, new = (json.dumps(value) for value in (before, after))
     if _is_secret(path, old, new) or (hidden and _PLUGIN.match(path)):
         yield FieldView(path, change, secret=True)
@@ -285,7 +296,7 @@ def _differences(before: Any, after: Any, path: str, hidden: bool) -> Iterator[F
 
 
 def _is_same(before: Any, after: Any) -> bool:
-    """As JSON, where 1 is not true."""
+    """Compare as JSON, where 1 differs from true."""
     if before is _NOTHING or after is _NOTHING:
         return before is after
     return json.dumps(before, sort_keys=True) == json.dumps(after, sort_keys=True)
@@ -309,12 +320,11 @@ def _is_secret(path: str, *texts: str) -> bool:
     return looks_secret(path, *texts)
 
 
-# --- The revisions of a key for people: who made them, when and why, and what each of them changed.
+# --- History views
 
 
 def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
-    """The canonical text, with hidden values where `hide` is given; an empty object then for a stored one that can't be
-    read."""
+    """Return the spec's canonical text. With `hide`, sensitive values are masked and an unreadable spec is `{}`."""
     try:
         read = spec_of(spec)
     except InvalidError:
@@ -323,8 +333,7 @@ def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
 
 
 def history_view(document: SpecDocument, hide: Callable[[str], str] | None = None) -> tuple[RevisionView, ...]:
-    """The revisions that are kept, newest first (semantics.md W48). `hide`: the keyed hash of hidden values; None for
-    users who may read all."""
+    """Return the kept revisions, newest first. `hide` masks sensitive values with a keyed hash (W48)."""
     return tuple(
         RevisionView(
             r.generation,

@@ -1,4 +1,4 @@
-"""Status views and their cache."""
+"""Builds and caches the status views of objects and clusters. Read-only."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -22,11 +22,11 @@ from skep.planner.messages import explain_entry, explain_note
 from skep.ports import Engines
 from skep.store.documents import SpecDocument, spec_of
 
-# --- Reading: what people are shown of a key, from its spec, its record and the last look at it. Never acts.
+# --- Objects
 
 
 def key_view(document: SpecDocument, record: Record, seen: Seen | None, now: Now, trouble: str = "") -> KeyView:
-    """Without a look at the key yet (a moment after the start) only the spec's side is filled in."""
+    """Build an object's status from its spec, its record and its last observation, if there is one yet."""
     spec = spec_of(document.spec)
     doing = tuple(explain_entry(document.key.kind, e) for e in record.ledger.entries)
     view = KeyView(
@@ -65,7 +65,7 @@ def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
 
 
 def _in_trouble(view: KeyView, trouble: str, now: Now) -> KeyView:
-    """What the last look but one showed may be so no more: nothing counts as done until there was another one (W50)."""
+    """Mark the view as stale after a failed reconcile. It is not converged until one succeeds (W50)."""
     since_s = now.wall_s - max(0.0, view.observed_age_s)
     failed = Condition(ConditionType.UNREACHABLE, True, "LookFailed", f"the last reconcile failed: {trouble}", since_s)
     others = tuple(c for c in view.conditions if c.type is not ConditionType.UNREACHABLE)
@@ -101,7 +101,7 @@ def _with_sight(view: KeyView, document: SpecDocument, record: Record, seen: See
 
 
 def _counting_containers(view: KeyView, seen: Seen) -> KeyView:
-    """W53: what runs, each number once; what was only created or has ended is not counted."""
+    """Count the running containers, each replica number once (W53)."""
     desired, members = seen.desired, seen.observed.members
     active = [m for m in members if m.life is not Life.DEAD]
     return replace(
@@ -122,7 +122,7 @@ def _counting_tasks(view: KeyView, seen: Seen) -> KeyView:
     desired = 0 if view.removed else sum(m.wanted for m in members) or view.desired
     completed = sum(m.completed for m in members)
     ready = completed if seen.desired.once else running
-    # Those of before that the newest template spares are told apart only when the Swarm is through.
+    # Old tasks that need no replacement can be recognised only after the Swarm's update has finished.
     newest = (m for m in members if follows_newest(seen.desired, m))
     updated = sum(m.running if m.healthy else min(m.updated, m.running) for m in newest)
     counts = replace(view, desired=desired, current=running, ready=ready, completed=completed)
@@ -145,8 +145,7 @@ def _member_view(kind: Kind, seen: Seen, member: Member, entry: Entry | None, no
 
 
 async def described(view: KeyView, seen: Seen | None, record: Record, now: Now) -> KeyView:
-    """The view with one row for each task, container or machine, what comes next for each, and those that are missing;
-    of a workload also the addresses at which it answers."""
+    """Add a row for each existing or missing replica or machine, with its next step, and a workload's addresses."""
     if seen is None:
         return view
     if isinstance(seen.actuator, ContainerActuator):
@@ -157,7 +156,7 @@ async def described(view: KeyView, seen: Seen | None, record: Record, now: Now) 
 
 
 def _with_machines(view: KeyView, seen: Seen, record: Record, now: Now) -> KeyView:
-    """A row for each machine with what comes next for it, then one for each that is wanted and not there."""
+    """Add each machine's next step, and a row for each missing machine."""
     look = outlook_of(seen, record.ledger, now)
     rows = zip(view.members, seen.observed.members, strict=True)
     there = [_with_outlook(row, member, look, record, now) for row, member in rows]
@@ -177,16 +176,15 @@ def _opening_view(view: KeyView, opening: Opening, now: Now) -> MemberView:
     return with_next(replace(row, doing=doing), opening.next, now)
 
 
-# --- The views of all keys, each made anew only where something of it has changed: people and scripts ask for them
-# often, and of ten thousand keys few have changed since.
+# --- Cache
 
 MADE_AT_ONCE = 50
-"""Views that are made before others have their turn: 5 ms of work."""
+"""Views built before yielding to the event loop: about 5 ms of work."""
 
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    """What is shown of a document. `made`: nothing of it has changed since. `at_s`: monotonic."""
+    """A cached view. `made`: it is still valid. `at_s`: monotonic time of the observation."""
 
     document: SpecDocument
     view: KeyView | None = None
@@ -195,7 +193,10 @@ class _Entry:
 
 
 class Board:
-    """`make` gives the view of a document, and when its key was looked at (monotonic; None: never)."""
+    """Caches status views, which are polled often and change rarely.
+
+    `make` returns a document's view and the monotonic time of its observation, if any.
+    """
 
     def __init__(self, make: Callable[[SpecDocument], Awaitable[tuple[KeyView, float | None]]]) -> None:
         self._make = make
@@ -203,12 +204,12 @@ class Board:
         self._by_document: dict[int, _Entry] = {}
 
     def changed(self, key: Key) -> None:
-        """What is shown of the key may be so no more."""
+        """Invalidate the key's view."""
         if entry := self._entries.get(key):
             entry.made = False
 
     def looked(self, key: Key, now_s: float) -> None:
-        """It was looked at, and all was as before; but it was so for longer, which some wait for (W54)."""
+        """Record a reconcile without changes, and count down the time until the object is stable (W54)."""
         if entry := self._entries.get(key):
             if entry.view and entry.view.unproven_s and entry.at_s is not None:
                 left_s = entry.view.unproven_s - (now_s - entry.at_s)
@@ -216,12 +217,12 @@ class Board:
             entry.at_s = now_s
 
     def gone(self, key: Key) -> None:
-        """There is nothing to be shown of it any more."""
+        """Remove the key's view."""
         if entry := self._entries.pop(key, None):
             del self._by_document[id(entry.document)]
 
     async def listed(self, documents: Sequence[SpecDocument], now_s: float) -> Listed:
-        """A view for each, in their order."""
+        """Return the documents' views, in order."""
         known = self._by_document
         entries = [known.get(id(document)) or self._entry(document) for document in documents]
         made = 0
@@ -242,7 +243,7 @@ class Board:
         return entry
 
     async def _fill(self, entry: _Entry) -> None:
-        """A group's view tells how old its machines are, so that it never stays as it is."""
+        """Rebuild a view. A group's view is never reused, because it contains the machines' ages."""
         entry.made = entry.document.key.kind is not Kind.GROUP
         try:
             entry.view, entry.at_s = await self._make(entry.document)
@@ -251,17 +252,17 @@ class Board:
             raise
 
 
-# --- What people are shown of clusters: made from what is known of their engines. Never acts.
+# --- Clusters
 
 SETTINGS = "settings"
 """The origin of a cluster that no group forms."""
 
 ANSWER_S = 3.0
-"""Who looks at clusters does not wait longer for a manager that hangs."""
+"""Timeout for each manager when listing clusters."""
 
 
 def static_view(sight: ClusterSight) -> ClusterView:
-    """A cluster of the settings."""
+    """Build the view of a cluster defined in the settings."""
     engines = tuple(_engine_view(e) for e in sight.engines)
     return ClusterView(sight.name, sight.kind.value, SETTINGS, engines, sight.partitioned)
 
@@ -289,14 +290,14 @@ def _state_of(engine: EngineState) -> str:
 
 
 async def formed_view(state: ClusterState, engines: Engines) -> ClusterView:
-    """The cluster of a manager group, as its managers answer now; one that does not exist yet is unknown."""
+    """Build the view of a manager group's cluster by probing its managers. Its kind is unknown until formed."""
     managers = await asyncio.gather(*(_manager_view(m, engines) for m in state.managers))
     kind = ClusterKind.SWARM if state.id else ClusterKind.UNKNOWN
     return ClusterView(state.name, kind.value, str(Key(Kind.GROUP, state.name)), _in_order(managers))
 
 
 async def _manager_view(manager: ClusterManager, engines: Engines) -> EngineView:
-    """A manager that answers and can't decide says why in `error`."""
+    """Probe a manager. If it has no quorum, `error` says why."""
     name, endpoint, kind = manager.name, manager.endpoint, ClusterKind.SWARM.value
     try:
         async with asyncio.timeout(ANSWER_S):

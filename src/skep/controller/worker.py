@@ -1,7 +1,8 @@
-"""The loop: one worker per key, woken by keys and never by events, and a resync that needs no event at all.
+"""The reconcile loop: one worker task for each key.
 
-semantics.md W1 (level-based), W2 (one turn of a key at a time, wake-ups merged), W3 (a failing key backs off alone),
-W6 (resync whatever the event stream says).
+A wake-up carries only the key, so every reconcile starts from the current state (W1). A key has one reconcile at a
+time, and wake-ups that arrive meanwhile are merged (W2). A failing key backs off without delaying others (W3). A
+periodic resync wakes every key, in case events were lost (W6).
 """
 
 import asyncio
@@ -22,45 +23,50 @@ from skep.ports import Clock
 log = structlog.get_logger()
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.001, 0.02
-"""Between two turns of a key: a burst of events becomes one look at the world. As long as the turn itself took within
-these bounds, so that a key keeps nobody waiting for more than half of the time, and a quick one waits for little."""
+"""Bounds of the pause after a reconcile, which merges a burst of events into one wake-up.
+
+Within them, the pause is as long as the reconcile took, so a busy key leaves half of the time to others.
+"""
 
 ERROR_BASE_S, ERROR_CAP_S = 0.005, 1000.0
-"""semantics.md W3: a turn that fails is repeated after 5 ms, then twice as long each time; the resync may be sooner."""
+"""The back-off after a failed reconcile doubles from base to cap. A resync may retry sooner (W3)."""
 
 RESYNC_JITTER = 0.1
-"""W6: 10 % to either side."""
+"""The resync interval varies by ±10 % (W6)."""
 
 
 REPEATS_A_SECOND, REPEATS_AT_ONCE = 10.0, 100
-"""W3: of all keys of a kind together, so that what fails for everybody is not asked by everybody at once."""
+"""Retry limit shared by all keys of a kind, so that an outage causes no retry storm (W3)."""
 
 
 class Bucket:
-    """Repeats that may be made: a hundred at once, and ten more with each second."""
+    """A token bucket that limits the rate of retries."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._free_s = -math.inf
-        """When the bucket would be full again, had nobody asked since."""
+        """The time at which the bucket is full again."""
 
     def delay_s(self) -> float:
-        """How long the next repeat has to wait; it is counted."""
+        """Reserve one retry and return how long it must wait."""
         now_s = self._clock.monotonic_s()
         self._free_s = max(self._free_s, now_s) + 1 / REPEATS_A_SECOND
         return max(0.0, self._free_s - now_s - REPEATS_AT_ONCE / REPEATS_A_SECOND)
 
 
 class Turnstile:
-    """Lets one key begin its turn in each round of the event loop, so that requests are answered in between: a resync
-    wakes thousands of keys at once, and each turn takes a millisecond. What a turn waits for keeps nobody waiting."""
+    """Admits one reconcile per iteration of the event loop, so that API requests are served in between.
+
+    A resync wakes thousands of keys at once, and each takes about a millisecond. Only the start is limited: a reconcile
+    that waits for I/O does not block others.
+    """
 
     def __init__(self) -> None:
         self._queue: deque[asyncio.Future[None]] = deque()
         self._turning = False
 
     async def enter(self) -> None:
-        """Return when it is the caller's turn, in the order in which they came."""
+        """Wait for admission, first come, first served."""
         loop = asyncio.get_running_loop()
         if not self._turning:
             self._turning = True
@@ -86,7 +92,7 @@ class _Worker:
 
 
 class Controller:
-    """Works on the keys of one kind. `run` ends only by cancellation, or when the term is over."""
+    """Runs the workers for all groups, or for all workloads."""
 
     def __init__(
         self,
@@ -105,7 +111,7 @@ class Controller:
         self._group: asyncio.TaskGroup | None = None
 
     def wake(self, key: Key) -> None:
-        """Look at this key soon. Before `run` and after its end nothing happens: the start looks at every key."""
+        """Schedule a reconcile. Ignored outside `run`, which starts by waking every key."""
         if self._group is None or key.kind is not self._kind:
             return
         worker = self._workers.get(key)
@@ -175,7 +181,7 @@ class Controller:
         return Turn(max(delay_s, self._repeats.delay_s())), min(errors + 1, 30)
 
     async def _wait(self, woken: asyncio.Event, seconds: float) -> None:
-        """Until the key is woken, or for `seconds`."""
+        """Wait for a wake-up, at most `seconds`."""
         sleeping = asyncio.ensure_future(self._clock.sleep(seconds))
         waiting = asyncio.ensure_future(woken.wait())
         try:

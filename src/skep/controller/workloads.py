@@ -1,4 +1,4 @@
-"""The level of workloads: services where the cluster is in Swarm mode, containers where it is plain Engines."""
+"""The workload backend: uses a service on a Swarm, and containers on plain Engines."""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -18,15 +18,15 @@ from skep.ports import Advance
 from skep.store.documents import SpecDocument, spec_of
 
 CONTAINERS = frozenset({ClusterKind.ENGINE, ClusterKind.CLASSIC})
-"""Kinds of clusters on which a workload is containers of our own."""
+"""Cluster kinds on which skep manages containers directly."""
 
 
 LEFT_POLL_S = 1.0
-"""How often it is looked whether an earlier life has gone, for which another one waits: nothing else tells of it."""
+"""Polling interval while a workload waits for its predecessor's deletion. No event reports that."""
 
 
 class Workloads:
-    """Implements control.levels.Level: each workload is handed to the level that its cluster is the kind for."""
+    """Implements `Level` by delegating each workload according to its cluster's kind."""
 
     def __init__(
         self, topology: Topology, book: EngineBook, services: SwarmWorkloads, containers: ContainerLevel
@@ -43,7 +43,7 @@ class Workloads:
         return await self._in_place(document, record, world)
 
     async def _begins_elsewhere(self, document: SpecDocument, record: Record) -> bool:
-        """Whether the record tells of an earlier life of the name, and this one can't go on where that was (W22)."""
+        """Whether the record belongs to a deleted predecessor on another cluster, or another kind of cluster (W22)."""
         if document.removed or record.made_for not in document.lives:
             return False
         if _is_elsewhere(document, record):
@@ -55,9 +55,9 @@ class Workloads:
     async def _left_behind(
         self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]
     ) -> Resolved | None:
-        """The removal of what an earlier life has left where it was; None once nothing is."""
+        """Resolve the deletion of the predecessor's members. Returns None once they are gone."""
         resolved = await self._in_place(replace(document, removed=True), record, world)
-        # Done is the whole only when the new life is: until it begins, this one waits.
+        # Withhold the new spec, so that the finished deletion does not count as converged.
         desired = replace(resolved.desired, withheld=True)
         resolved = replace(resolved, desired=desired, poll_s=LEFT_POLL_S)
         seen = await resolved.actuator.observe(resolved.desired)
@@ -111,7 +111,7 @@ class Workloads:
 
 
 def _made_on(resolved: Resolved, document: SpecDocument, kind: ClusterKind, *, static: bool) -> Resolved:
-    """From now on its members may be there, and this says what they are."""
+    """Record the cluster, and its kind, on which the workload may have members from now on."""
     record = replace(resolved.record, made_static=static or resolved.record.made_static)
     if not document.removed:
         record = replace(record, made_for=document.uid)
@@ -121,7 +121,7 @@ def _made_on(resolved: Resolved, document: SpecDocument, kind: ClusterKind, *, s
 
 
 def _is_elsewhere(document: SpecDocument, record: Record) -> bool:
-    """Whether its spec names another cluster than the one that its members are on. Who names none stays where it is."""
+    """Whether the spec explicitly names a cluster other than that of its members."""
     spec = spec_of(document.spec)
     named = spec.cluster if isinstance(spec, WorkloadSpec) else ""
     return not document.removed and record.made_in not in ("", named) and bool(named)
@@ -135,7 +135,7 @@ def _elsewhere(record: Record, wanted: str) -> str:
 
 
 def _changed(kind: ClusterKind, sight: ClusterSight) -> str:
-    """Why a workload can't go on where the cluster has become another; empty where it has not."""
+    """Report a change of the cluster's kind, or return ""."""
     if kind is sight.kind or sight.kind is ClusterKind.UNKNOWN:
         return ""
     return (
@@ -145,7 +145,7 @@ def _changed(kind: ClusterKind, sight: ClusterSight) -> str:
 
 
 def _left_the_settings(document: SpecDocument, record: Record, cluster: str) -> str:
-    """Why nothing can be done on a cluster that may be there as before, and what to do about it."""
+    """Explain that the workload's cluster was removed from the settings."""
     what = "its containers are" if record.made_on in CONTAINERS else "its service is"
     return (
         f"{what} on cluster {cluster}, which is no longer in the settings. Add the cluster again, or stop managing the "
@@ -154,12 +154,12 @@ def _left_the_settings(document: SpecDocument, record: Record, cluster: str) -> 
 
 
 def _can_be_removed(seen: Observed) -> bool:
-    """Whether anything is there that answers."""
+    """Whether any member is reachable."""
     return any(m.life is not Life.UNKNOWN and m.source not in seen.lost for m in seen.members)
 
 
 def _first_of_all(document: SpecDocument, record: Record, seen: Observed) -> str:
-    """Why another life can't begin, where nobody answers who may have something of an earlier one."""
+    """Explain that the workload waits for its predecessor's unreachable members."""
     silent = ", ".join(sorted((seen.silent | seen.unlisted | seen.lost) - {EVERYTHING}))
     why = seen.why or f"cannot reach {silent or 'its managers'}"
     return (
@@ -174,14 +174,14 @@ def _silence(sight: ClusterSight) -> str:
 
 
 def _was_left(sight: ClusterSight) -> bool:
-    """Whether all that were a Swarm's managers are engines of their own now: its services went with it."""
+    """Whether all former managers are now plain Engines, so that the Swarm's services are gone."""
     return sight.kind in CONTAINERS and all(e.answers for e in sight.engines)
 
 
 def _nowhere(
     document: SpecDocument, record: Record, cluster: str, refusal: str, *, may_be_left: bool = False
 ) -> Resolved:
-    """A workload that can be nowhere now. One that is removed is not gone while something of it may be left."""
+    """Resolve a workload without a usable cluster. With `may_be_left`, members may remain, and a deletion waits."""
     spec = spec_of(document.spec)
     count = spec.count if isinstance(spec, WorkloadSpec) and spec.mode == "replicated" else 1
     is_unknown = document.removed and may_be_left
@@ -199,7 +199,7 @@ def _nowhere(
 
 
 class NowhereActuator:
-    """Implements ports.Actuator for a workload whose cluster can't have it: shows what is left, and does nothing."""
+    """Implements ports.Actuator without a usable cluster: returns a fixed observation and rejects all actions."""
 
     def __init__(self, left: Observed) -> None:
         self._left = left
