@@ -14,7 +14,7 @@ from skep.controller.clusters import Place, Topology
 from skep.controller.conflicts import Clashes
 from skep.controller.preview import Consequences, change_of
 from skep.controller.repository import Author, Catalog, Journal, OtherGenerationError, require_generation
-from skep.controller.revisions import begin, fields, revision_to, sized_like
+from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, WorkloadSpec
 from skep.model.state import Record, Role
@@ -89,12 +89,14 @@ class Intake:
         return tuple(changes[spec.key] for spec in specs)
 
     async def _applied(self, spec: Spec, who: str, options: ApplyOptions) -> ChangeView:
-        if not options.resolve or not isinstance(spec, WorkloadSpec):
-            author = self._author(who, options.why)
-            return await self._accept_only(options.if_generation, spec, author, options.adopt)
-        why = f"{options.why}; {RESOLVED_AGAIN}" if options.why else RESOLVED_AGAIN
+        why, resolve = options.why, options.resolve and isinstance(spec, WorkloadSpec)
+        if resolve:
+            why = f"{why}; {RESOLVED_AGAIN}" if why else RESOLVED_AGAIN
         author = self._author(who, why)
-        return await self._accept_only(options.if_generation, spec, author, options.adopt, resolve=True)
+        try:
+            return await self._accept(spec, author, options.adopt, resolve=resolve, only=options.if_generation)
+        except OtherGenerationError as error:
+            raise ConflictError(str(error)) from None
 
     def _author(self, who: str, why: str) -> Author:
         return Author(who, self._clock.wall_s(), why)
@@ -103,15 +105,6 @@ class Intake:
         """Store a spec that its plugins have already validated. `again` forces a new generation."""
         await self._harm.refuse([spec])
         return await self._accept(spec, self._author(who, ""), again=again)
-
-    async def _accept_only(
-        self, generation: int | None, spec: Spec, author: Author, adopt: bool, *, resolve: bool = False
-    ) -> ChangeView:
-        """Store the spec if the object is at `generation`. None matches any generation."""
-        try:
-            return await self._accept(spec, author, adopt, resolve=resolve, only=generation)
-        except OtherGenerationError as error:
-            raise ConflictError(str(error)) from None
 
     async def _accept(
         self,
@@ -123,6 +116,7 @@ class Intake:
         resolve: bool = False,
         only: int | None = None,
     ) -> ChangeView:
+        """Store a checked spec and describe the change. `only` is the generation that the object must be at."""
         text, again = to_json(spec), again or self._awaits_apply(spec.key)
         for _ in range(TRIES):
             before = await self._catalog.get(spec.key)
@@ -179,6 +173,7 @@ class Intake:
     async def _remove(
         self, keys: set[Key], author: Author, cascade: bool, *, again: bool = False
     ) -> tuple[ChangeView, ...]:
+        """Mark the objects for deletion, workloads first. Refuses if they have dependants, unless `cascade` is set."""
         places = self._topology.places(await self._catalog.list())
         dependants = _dependants(keys, places)
         if dependants and not cascade:
@@ -326,7 +321,7 @@ class Intake:
     def _say(self, key: Key, change: str, document: SpecDocument, author: Author | None = None) -> None:
         """Record an event and wake the worker. The author defaults to that of the newest revision."""
         by = author or document.history[0]
-        self._journal.say(key, change.capitalize(), f"generation {document.generation} {told(by.who, by.why)}")
+        self._journal.say(key, change.capitalize(), f"generation {document.generation} {attribution(by.who, by.why)}")
         why = {"why": by.why} if by.why else {}
         log.info("spec accepted", key=str(key), change=change, generation=document.generation, who=by.who, **why)
         self._wake(key)
@@ -334,11 +329,6 @@ class Intake:
 
 def _changed_too_often(key: Key) -> ConflictError:
     return ConflictError(f"{key} was changed {TRIES} times while it was being written; try again")
-
-
-def told(who: str, why: str) -> str:
-    """Format an author and a reason: `by uid 0 (root): a reason`."""
-    return f"by {who}: {why}" if why else f"by {who}"
 
 
 def _scaled(spec: Spec, count: int) -> Spec:

@@ -17,7 +17,7 @@ from skep.controller.admission import Destinations, Harm, Validator
 from skep.controller.adoption import Adoptions
 from skep.controller.backend import Level
 from skep.controller.clusters import ClusterBook, Topology
-from skep.controller.commands import Intake, told
+from skep.controller.commands import Intake
 from skep.controller.conflicts import Clashes
 from skep.controller.container_inventory import CLASSIC_AGE_S
 from skep.controller.container_workloads import ContainerLevel
@@ -28,10 +28,10 @@ from skep.controller.machine_groups import Machines
 from skep.controller.ownership import Keepers
 from skep.controller.preview import Consequences, Preview
 from skep.controller.quorum_recovery import Recovery
-from skep.controller.reconciler import Actions, Reconciler, Seen, differs_from_backup
+from skep.controller.reconciler import Actions, Reconciler, Seen
 from skep.controller.replica_views import Now
 from skep.controller.repository import Catalog, Journal, Records
-from skep.controller.revisions import complete_ones, history_view, shown_spec
+from skep.controller.revisions import attribution, complete_ones, history_view, shown_spec
 from skep.controller.services import MarkOfLogin, SwarmWorkloads, no_logins
 from skep.controller.views import Board, after_losses, described, formed_view, key_view, static_view
 from skep.controller.worker import Controller
@@ -177,6 +177,7 @@ class Core:
         return self._kept().made_in(key)
 
     def _begin(self, group: asyncio.TaskGroup, records: Records) -> None:
+        """Start a reconciler and its workers for each kind, and the event streams that wake them."""
         world, options = self._world, self._options
         actions = Actions(group, world.clock, world.hub.wake)
         controllers = {}
@@ -240,10 +241,10 @@ class Core:
     def _keys_on(self, cluster: str) -> tuple[Key, ...]:
         return tuple(key for reconciler in self._reconcilers.values() for key in reconciler.keys_on(cluster))
 
-    # --- Requests
-
     def is_ready(self) -> bool:
         return self.ready.is_set()
+
+    # --- Commands
 
     async def apply(
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
@@ -259,12 +260,14 @@ class Core:
         return changes
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
+        """Return the changes that `apply` would make, without storing anything."""
         specs = [p.spec for p in await self._intake.read(files, options.kind)]
         there = {document.key for document in await self._catalog.list()}
         await self._refresh(*(spec.key for spec in specs if spec.key in there))
         return await Preview(self._catalog, self._running, self._consequences, self._awaits_apply).plan(specs, options)
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
+        """Validate the files and return the keys that they define."""
         return tuple(str(p.spec.key) for p in await self._intake.read(files))
 
     async def delete(
@@ -303,16 +306,6 @@ class Core:
         await self._intake.take(spec, who, again=has_failed)
         await self._journal.flush()
 
-    async def document(self, key: Key) -> SpecDocument | None:
-        return await self._catalog.get(key)
-
-    async def documents(self, kind: Kind) -> tuple[SpecDocument, ...]:
-        return await self._catalog.list(kind)
-
-    async def standing(self, key: Key) -> Standing:
-        reconciler = self._running(key.kind)
-        return Standing(reconciler.seen(key), await self._record(key), reconciler.trouble(key))
-
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         change = await self._intake.free(key, who, why, if_generation)
         if self._records is not None:
@@ -344,6 +337,18 @@ class Core:
         await self._journal.flush()
         return change
 
+    # --- Queries
+
+    async def document(self, key: Key) -> SpecDocument | None:
+        return await self._catalog.get(key)
+
+    async def documents(self, kind: Kind) -> tuple[SpecDocument, ...]:
+        return await self._catalog.list(kind)
+
+    async def standing(self, key: Key) -> Standing:
+        reconciler = self._running(key.kind)
+        return Standing(reconciler.seen(key), await self._record(key), reconciler.trouble(key))
+
     def _running(self, kind: Kind) -> Reconciler:
         """Return the reconciler of a kind. Raises UnavailableError during startup."""
         if kind not in self._reconcilers:
@@ -356,6 +361,7 @@ class Core:
         return tuple(replace(view, observed_age_s=age_s) for view, age_s in aged)
 
     async def listed(self, kind: Kind | None = None, fresh: bool = False) -> Listed:
+        """Return the objects' cached views. With `fresh`, reconcile stale objects first."""
         documents = await self._catalog.list(kind)
         if fresh:
             await self._refresh(*(d.key for d in documents))
@@ -373,6 +379,7 @@ class Core:
         return key_view(document, record, reconciler.seen(key), self._now(), reconciler.trouble(key))
 
     async def view(self, key: Key) -> KeyView:
+        """Return the fresh, detailed status of one object."""
         document = await self._catalog.require(key)
         await self._refresh(key)
         seen, record = self._running(key.kind).seen(key), await self._record(key)
@@ -384,10 +391,11 @@ class Core:
         return self._reconcilers[key.kind].seen(key) if key.kind in self._reconcilers else None
 
     def _awaits_apply(self, key: Key) -> bool:
+        """Whether the key waits for the user: its release failed, or it differs from a restored backup."""
         seen = self._seen(key)
         if seen is None:
             return False
-        return differs_from_backup(seen.desired) or any(n.kind is NoteKind.REVISION_FAILED for n in seen.plan.notes)
+        return seen.differs_from_backup or any(n.kind is NoteKind.REVISION_FAILED for n in seen.plan.notes)
 
     def _now(self) -> Now:
         return Now(self._world.clock.monotonic_s(), self._world.clock.wall_s())
@@ -431,6 +439,8 @@ class Core:
             await clock.sleep(0.1)
         return found
 
+    # --- Clusters
+
     async def clusters(self) -> tuple[ClusterView, ...]:
         names = await self._world.clusters.names()
         return tuple(await asyncio.gather(*(self._cluster_view(name) for name in names)))
@@ -444,7 +454,7 @@ class Core:
         group = next((str(p.key) for p in places if p.cluster == cluster and p.role is Role.MANAGER), "")
         if confirmed:
             await recovery.go_on_from(cluster, survivor)
-            said = f"cluster {cluster} was recovered from manager {survivor.name} {told(who, why)}"
+            said = f"cluster {cluster} was recovered from manager {survivor.name} {attribution(who, why)}"
             self._journal.say(group or f"cluster/{cluster}", "Recovered", said)
             await self._journal.flush()
             self._world.hub.cluster_changed(cluster)

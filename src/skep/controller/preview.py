@@ -6,13 +6,8 @@ from dataclasses import replace
 from skep.controller import machine_identity
 from skep.controller.admission import ReadRecord
 from skep.controller.clusters import Topology
-from skep.controller.reconciler import Reconciler, Seen, differs_from_backup
-from skep.controller.repository import (
-    Catalog,
-    is_wanted,
-    lasting_pause,
-    lives_after,
-)
+from skep.controller.reconciler import Reconciler, Seen
+from skep.controller.repository import Catalog, is_wanted, next_document
 from skep.controller.revisions import as_begun, as_settled, fields, revision_at
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
@@ -65,7 +60,7 @@ class Consequences:
     def is_unaccounted(self, key: Key) -> bool:
         """Whether the members follow a spec that the restored history lacks."""
         seen = self._seen(key)
-        return seen is not None and differs_from_backup(seen.desired)
+        return seen is not None and seen.differs_from_backup
 
     async def of_removal(self, document: SpecDocument) -> tuple[EffectView, ...]:
         """The effects of deleting the object."""
@@ -246,22 +241,9 @@ class Preview:
 def _as_if(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
     """The document that accepting this spec would make."""
     text, resolve = to_json(spec), options.resolve and isinstance(spec, WorkloadSpec)
-    if before is None:
-        return SpecDocument(spec.key, "", 1, False, text, (), adopt=options.adopt, resolve=int(resolve))
-    if not (again or resolve) and is_wanted(before, text, options.adopt):
+    if before is not None and not (again or resolve) and is_wanted(before, text, options.adopt):
         return before
-    return replace(
-        before,
-        generation=before.generation + 1,
-        removed=False,
-        spec=text,
-        uid="" if before.removed else before.uid,
-        lives=lives_after(before),
-        fault="",
-        adopt=options.adopt,
-        paused=lasting_pause(before),
-        resolve=before.generation + 1 if resolve else before.resolve,
-    )
+    return next_document(spec.key, text, before, uid="", adopt=options.adopt, resolve=resolve)
 
 
 def _pace(before: SpecDocument, spec: Spec, plan: Plan) -> tuple[str, ...]:

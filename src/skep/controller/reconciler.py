@@ -18,7 +18,6 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from skep.controller import ledger
 from skep.controller import ledger as ledgers
 from skep.controller.backend import Level, Resolved
 from skep.controller.drains import Drains
@@ -42,6 +41,16 @@ from skep.ports import Actuator, Advance, Clock
 from skep.store.documents import SpecDocument
 
 log = structlog.get_logger()
+
+WHO = "skep"
+"""The author of automatic rollbacks and pauses."""
+
+OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reason.REMOVED})
+"""Reasons for actions that a restored spec would cause if it is older than the members."""
+
+LOSS_NOTICED_S = 20.0
+"""A Swarm lists the tasks of a dead node as running until it has missed three heartbeats, 5 s apart."""
+
 
 # --- Background actions
 
@@ -109,9 +118,6 @@ class Actions:
 
 # --- Failed rollouts
 
-WHO = "skep"
-"""The author of automatic rollbacks and pauses."""
-
 
 class FailedRolls:
     """Rolls back or pauses a failed rollout (W46, W47).
@@ -154,7 +160,7 @@ class FailedRolls:
         ):
             # The exits belong to the failed template, so reset the back-off for the previous one. Do it first: nothing
             # would reset it after the pause, while a crash in between only repeats the failure.
-            forgiven = ledger.forgive(record.ledger)
+            forgiven = ledgers.forgive(record.ledger)
             await self._records.write(replace(record, ledger=replace(forgiven, streak=record.ledger.streak)))
         await self._catalog.set_paused(document, pause, self._records.term)
         self._say(document, "Paused", why)
@@ -165,13 +171,6 @@ class FailedRolls:
 
 
 # --- Reconciling
-
-
-OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reason.REMOVED})
-"""Reasons for actions that a restored spec would cause if it is older than the members."""
-
-LOSS_NOTICED_S = 20.0
-"""A Swarm lists the tasks of a dead node as running until it has missed three heartbeats, 5 s apart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,6 +189,7 @@ class Seen:
     cluster: str
     at_s: float
     rested_s: float = 0.0
+    differs_from_backup: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -208,6 +208,7 @@ class _Look:
     desired: Desired
     observed: Observed
     listed: Observed
+    differs_from_backup: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -299,6 +300,7 @@ class Reconciler:
         return replace(turn, rested=turn.rested and not was_in_trouble)
 
     async def _turn(self, key: Key) -> Turn:
+        """Resolve and observe. Then plan, unless the key is idle, fully deleted, or its rollout has just failed."""
         world = await self._catalog.list()
         document = found(world, key)
         if document is None:
@@ -318,8 +320,9 @@ class Reconciler:
         desired = remaining(desired, observed, settled.ledger)
         if document.removed and is_over(observed, settled.ledger):
             return await self._finish(document, world)
-        if await self._records.is_restored(key, desired.generation):
-            desired = await self._as_restored(desired, observed, settled.ledger)
+        differs = await self._differs_from_backup(desired, observed, settled.ledger)
+        if differs:
+            desired = replace(desired, hold=_newer_than_the_backup(key))
         failed = why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
         if failed and await self._failed_rolls.answer(document, record, desired, failed):
             await self._journal.flush()
@@ -327,14 +330,14 @@ class Reconciler:
         async with self._drains.turn(resolved.share):
             desired = replace(desired, hold_drain=await self._drains.hold(resolved.share))
             return await self._decided(
-                replace(resolved, record=record), _Look(desired, observed, listed), settled, outcomes
+                replace(resolved, record=record), _Look(desired, observed, listed, differs), settled, outcomes
             )
 
     async def _decided(self, resolved: Resolved, look: _Look, settled: ledgers.Settled, outcomes: set[str]) -> Turn:
         """Plan, store the actions in the ledger, and start them."""
         desired, observed, record, key = look.desired, look.observed, resolved.record, resolved.desired.key
         plan = self._planned(desired, observed, settled.ledger)
-        if differs_from_backup(desired):
+        if look.differs_from_backup:
             kept = tuple(a for a in plan.actions if a.kind in (ActionKind.START, ActionKind.ADOPT))
             plan = replace(plan, actions=kept, notes=(Note(NoteKind.HELD, detail=desired.hold),))
         ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._request, self._clock.wall_s())
@@ -344,9 +347,17 @@ class Reconciler:
             self._journal.say(key, one.reason, one.message)
             log.info("news", key=str(key), reason=one.reason, text=one.message)
         if (settled.resume or begun) and await self._catalog.get(key) is None:
-            return Turn(recheck_after_s=0.0)
+            return Turn(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
-        self._seen[key] = Seen(desired, observed, plan, resolved.actuator, resolved.cluster, self._clock.monotonic_s())
+        self._seen[key] = Seen(
+            desired,
+            observed,
+            plan,
+            resolved.actuator,
+            resolved.cluster,
+            self._clock.monotonic_s(),
+            differs_from_backup=look.differs_from_backup,
+        )
         self._rests[key] = _Rest(resolved.desired, look.listed, stated)
         _tell_numbers(desired, observed, settled.ledger, plan)
         self._announce(key, plan)
@@ -419,25 +430,29 @@ class Reconciler:
         self._records.forget(key)
 
     def _planned(self, desired: Desired, observed: Observed, ledger: Ledger) -> Plan:
+        """Make a plan. Raises BugError if it breaks a safety rule."""
         plan = make_plan(desired, observed, ledger, self._clock.monotonic_s())
         faults = check_plan(plan, desired, observed, ledger)
         if faults:
             raise BugError(f"the plan for {desired.key} failed a safety check and was not carried out: {faults[0]}")
         return plan
 
-    async def _as_restored(self, desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
+    async def _differs_from_backup(self, desired: Desired, observed: Observed, ledger: Ledger) -> bool:
         """Whether the restored spec would change or remove members, which may be newer than the backup.
 
         Such a key waits for the user. Once a key matches its spec, it no longer counts as restored.
         """
+        if not await self._records.is_restored(desired.key, desired.generation):
+            return False
         plan = self._planned(desired, observed, ledger)
         if any(a.reason in OLDER_SPEC for a in plan.actions):
-            return replace(desired, hold=_newer_than_the_backup(desired.key))
+            return True
         if is_converged(desired, observed, ledger):
             await self._records.confirm(desired.key)
-        return desired
+        return False
 
     def _stated(self, record: Record, desired: Desired, observed: Observed, plan: Plan, ledger: Ledger) -> Record:
+        """Return the record with new conditions and ledger. A converged generation becomes the settled one."""
         wall_s, now_s = self._clock.wall_s(), self._clock.monotonic_s()
         done = is_converged(desired, observed, ledger) and not plan.actions
         return replace(
@@ -466,6 +481,7 @@ class Reconciler:
             log.info("action", key=str(key), kind=kind, reason=reason, text=told)
 
     def _start(self, resolved: Resolved, observed: Observed, entry: Entry) -> None:
+        """Run a ledger entry in the background. The actuator reports each phase through `advance`."""
         key = resolved.desired.key
         member = next((m for m in observed.members if m.id == entry.member), Member(entry.member))
 
@@ -508,11 +524,6 @@ def _tell_numbers(desired: Desired, observed: Observed, ledger: Ledger, plan: Pl
 def _sooner(one_s: float | None, other_s: float | None) -> float | None:
     waits = [s for s in (one_s, other_s) if s is not None]
     return min(waits) if waits else None
-
-
-def differs_from_backup(desired: Desired) -> bool:
-    """Whether the key is on hold because its members may be newer than the restored backup."""
-    return desired.hold == _newer_than_the_backup(desired.key)
 
 
 def _newer_than_the_backup(key: Key) -> str:

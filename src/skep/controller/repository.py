@@ -18,7 +18,7 @@ import msgspec
 import structlog
 
 from skep.controller import ledger
-from skep.controller.revisions import kept
+from skep.controller.revisions import attribution, kept
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, SkepError, UnavailableError, shortened
 from skep.model.spec import Key, Kind
 from skep.model.state import Event, Ledger, Phase, Record, Revision
@@ -149,20 +149,9 @@ class Catalog:
         before = await self._completed(self._document(stored) if stored else await self._freed(key))
         if before is not None and stored is not None and not again and is_wanted(before, spec, adopt):
             return before
-        generation = before.generation + 1 if before else 1
-        revision = Revision(generation, author.who, author.when_s, spec, why=author.why)
-        document = SpecDocument(
-            key=key,
-            uid=(before.uid if before and not before.removed else "") or uid,
-            generation=generation,
-            removed=False,
-            spec=spec,
-            history=await self._extended(before, revision),
-            adopt=adopt,
-            lives=lives_after(before),
-            paused=lasting_pause(before),
-            resolve=generation if resolve else before.resolve if before else 0,
-        )
+        document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
+        revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why)
+        document = replace(document, history=await self._extended(before, revision))
         await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0)
         if stored is None and before is not None:
             await self._store.delete(freed_path(key))
@@ -277,7 +266,7 @@ def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> 
         return
     if document.generation != wanted:
         last = document.history[0] if document.history else None
-        by = f" by {last.who}" + (f": {last.why}" if last.why else "") if last else ""
+        by = f" {attribution(last.who, last.why)}" if last else ""
         asked = f"generation {wanted} was expected" if wanted else "generation 0 requires that it does not exist"
         raise OtherGenerationError(f"{key} is at generation {document.generation}{by}; {asked}, so nothing was changed")
 
@@ -287,17 +276,29 @@ def is_wanted(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
     return not before.removed and not before.fault and is_same(before.spec, spec) and (before.adopt or not adopt)
 
 
-def lasting_pause(before: SpecDocument | None) -> Pause | None:
-    """A pause outlives newer specs, but for one that skep made: that was of the roll that failed."""
-    pause = before.paused if before and not before.removed else None
-    return None if pause is None or pause.automatic else pause
-
-
-def lives_after(before: SpecDocument | None) -> tuple[str, ...]:
-    """W22: what an earlier life of the name has left is known as ours, and goes first."""
-    if before is None or not before.removed:
-        return before.lives if before else ()
-    return (before.uid, *before.lives)[:LIVES_MAX]
+def next_document(
+    key: Key, spec: bytes, before: SpecDocument | None, *, uid: str, adopt: bool, resolve: bool
+) -> SpecDocument:
+    """Build the next generation of a document, for an apply or its dry run. The history is not extended."""
+    if before is None:
+        before = SpecDocument(key, "", 0, False, b"", ())
+    elif before.removed:
+        # The name starts over with a new UID. The old one is remembered, so that its members are removed first (W22).
+        before = replace(before, uid="", paused=None, lives=(before.uid, *before.lives)[:LIVES_MAX])
+    generation = before.generation + 1
+    return SpecDocument(
+        key=key,
+        uid=before.uid or uid,
+        generation=generation,
+        removed=False,
+        spec=spec,
+        history=before.history,
+        adopt=adopt,
+        lives=before.lives,
+        # An automatic pause belongs to the failed rollout, and ends with it.
+        paused=None if before.paused and before.paused.automatic else before.paused,
+        resolve=generation if resolve else before.resolve,
+    )
 
 
 # --- Records

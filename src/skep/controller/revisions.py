@@ -184,10 +184,12 @@ def _spec_at(history: Sequence[Revision], generation: int, otherwise: bytes) -> 
 
 def paused_by(document: SpecDocument) -> str:
     """Describe who paused the rollouts and why, or return "" if they are not paused."""
-    pause = document.paused
-    if pause is None:
-        return ""
-    return f"by {pause.who}: {pause.why}" if pause.why else f"by {pause.who}"
+    return attribution(document.paused.who, document.paused.why) if document.paused else ""
+
+
+def attribution(who: str, why: str) -> str:
+    """Format an author and a reason: `by uid 0 (root): a reason`."""
+    return f"by {who}: {why}" if why else f"by {who}"
 
 
 def as_settled(document: SpecDocument) -> SpecDocument:

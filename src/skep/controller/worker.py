@@ -126,6 +126,7 @@ class Controller:
             self.wake(key)
 
     async def run(self) -> None:
+        """Resync periodically, until cancelled or until the leadership term ends."""
         try:
             async with asyncio.TaskGroup() as group:
                 self._group = group
@@ -141,12 +142,13 @@ class Controller:
         return 1 - RESYNC_JITTER + 2 * RESYNC_JITTER * self._rng.random()
 
     async def _work(self, key: Key, woken: asyncio.Event) -> None:
+        """Reconcile one key whenever it is woken or due, until its object is gone."""
         errors = 0
         while True:
             await self._turnstile.enter()
             woken.clear()
             began_s = self._clock.monotonic_s()
-            turn, errors = await self._turn(key, errors)
+            turn, errors = await self._reconcile(key, errors)
             self._show(key, turn)
             if turn.over and not woken.is_set():
                 del self._workers[key]
@@ -166,7 +168,8 @@ class Controller:
         else:
             self._board.changed(key)
 
-    async def _turn(self, key: Key, errors: int) -> tuple[Turn, int]:
+    async def _reconcile(self, key: Key, errors: int) -> tuple[Turn, int]:
+        """Reconcile once. Returns the result and the number of consecutive errors, which sets the back-off."""
         try:
             return await self._reconciler.reconcile(key), 0
         except StaleTermError:
