@@ -4,7 +4,7 @@ from typing import Literal
 
 import pytest
 
-from skep.controller.reconciler import FailedRolls
+from skep.controller.reconciler import FailedRollouts
 from skep.controller.repository import Records
 from skep.controller.revisions import as_settled
 from skep.model.errors import StaleTermError, UnavailableError
@@ -40,7 +40,7 @@ async def _answered(
     records = Records(store or desk.store, clock, term)
     await records.read(WEB)
     desired = Desired(WEB, 2, 2, "f", numbered=True, limits=Limits(failure_action=action))
-    rolls = FailedRolls(desk.catalog, records, desk.journal, clock)
+    rolls = FailedRollouts(desk.catalog, records, desk.journal, clock)
     assert await rolls.answer(await desk.catalog.require(WEB), SETTLED, desired, "1 of 2 failed")
     return await desk.catalog.require(WEB)
 

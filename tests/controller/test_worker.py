@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from skep.controller.reconciler import Turn
 from skep.controller.repository import Author, Catalog
 from skep.controller.views import Board
-from skep.controller.worker import PAUSE_MAX_S, PAUSE_MIN_S, Bucket, Controller
+from skep.controller.worker import PAUSE_MAX_S, PAUSE_MIN_S, Controller, RetryLimiter
 from skep.model.errors import BugError, StaleTermError, UnavailableError
 from skep.model.spec import Key, Kind
 from skep.model.views import KeyView
@@ -236,7 +236,7 @@ def test_the_keys_that_fail_together_are_repeated_at_ten_a_second() -> None:
     """W3: after the first hundred, however many there are."""
 
     async def main() -> None:
-        bucket, clock = Bucket(SimClock()), SimClock()
+        bucket, clock = RetryLimiter(SimClock()), SimClock()
         assert [bucket.delay_s() for _ in range(100)] == [0.0] * 100
         assert [bucket.delay_s() for _ in range(3)] == pytest.approx([0.1, 0.2, 0.3])
         await clock.sleep(1.0)

@@ -31,7 +31,7 @@ SWARM_TAG = "swarm-id"
 
 
 @dataclass(frozen=True, slots=True)
-class Homes:
+class SwarmMove:
     """The known Swarms, and a worker group's cluster before and after a change.
 
     ids: Swarm ID by cluster name; empty if the Swarm is not formed.
@@ -64,18 +64,18 @@ class Homes:
         return self.before if id and id != self.ids.get(self.after, "") else ""
 
 
-class Finder:
+class SwarmLookup:
     """Looks up the Swarm ID of every cluster, probing static clusters if due."""
 
     def __init__(self, catalog: Catalog, topology: Topology, clusters: ClusterBook, static: EngineBook) -> None:
         self._catalog, self._topology, self._clusters, self._static = catalog, topology, clusters, static
 
-    async def homes(self, old: GroupSpec, new: GroupSpec) -> Homes:
+    async def homes(self, old: GroupSpec, new: GroupSpec) -> SwarmMove:
         documents = await self._catalog.list()
         names = self._topology.names(documents)
         ids = dict(zip(names, await asyncio.gather(*(self._id(name) for name in names)), strict=True))
         before, after = (self._topology.place_of(spec, documents) for spec in (old, new))
-        return Homes(
+        return SwarmMove(
             {name: id for name, id in ids.items() if id is not None},
             [name for name, id in ids.items() if id is None],
             before.cluster if before.role is Role.WORKER else "",
@@ -97,7 +97,7 @@ ReadRecord = Callable[[Key], Awaitable[Record]]
 
 
 @dataclass(frozen=True, slots=True)
-class Before:
+class PreviousSpec:
     """A group's previous spec. If the group was `freed`, a new spec takes its machines back."""
 
     document: SpecDocument
@@ -106,7 +106,7 @@ class Before:
 
 
 @dataclass(frozen=True, slots=True)
-class Present:
+class ExistingMachines:
     """A group's machines. `making`: some are being created and may be unlisted. `silent`: the listing's error."""
 
     listed: Sequence[InstanceDescription] = ()
@@ -119,13 +119,13 @@ class Present:
         return bool(self.listed or self.making or self.silent)
 
 
-class Lookout:
+class MachineLookup:
     """Finds a group's previous spec, and lists its machines through that spec's plugin."""
 
     def __init__(self, catalog: Catalog, plugins: Plugins, record: ReadRecord) -> None:
         self._catalog, self._plugins, self._record = catalog, plugins, record
 
-    async def before(self, key: Key) -> Before | None:
+    async def before(self, key: Key) -> PreviousSpec | None:
         """Return the previous spec, or None if no usable one is stored."""
         document = await self._catalog.get(key)
         freed = document is None
@@ -133,16 +133,16 @@ class Lookout:
         if document is not None and is_unknown(document):
             return None
         spec = spec_of(document.spec) if document is not None else None
-        return Before(document, spec, freed) if document is not None and isinstance(spec, GroupSpec) else None
+        return PreviousSpec(document, spec, freed) if document is not None and isinstance(spec, GroupSpec) else None
 
-    async def present(self, before: Before) -> Present:
+    async def present(self, before: PreviousSpec) -> ExistingMachines:
         """List the machines. Pending creations of a freed group are ignored."""
         making = not before.freed and await self._is_making(before.spec.key)
         try:
             plugin = self._plugins.instance(before.spec.instance.plugin)
-            return Present(await plugin.describe({GROUP_TAG: before.spec.id}), making)
+            return ExistingMachines(await plugin.describe({GROUP_TAG: before.spec.id}), making)
         except SkepError as error:
-            return Present(making=making, silent=str(error))
+            return ExistingMachines(making=making, silent=str(error))
 
     async def _is_making(self, key: Key) -> bool:
         entries = (await self._record(key)).ledger.entries
@@ -152,20 +152,20 @@ class Lookout:
 # --- Orphaned machines
 
 
-class LeftBehind:
+class OrphanCheck:
     """Rejects specs that would orphan machines. Lists machines only if the plugin or Swarm membership changes."""
 
-    def __init__(self, lookout: Lookout, finder: Finder, topology: Topology, plugins: Plugins) -> None:
+    def __init__(self, lookout: MachineLookup, finder: SwarmLookup, topology: Topology, plugins: Plugins) -> None:
         self._lookout, self._finder, self._topology, self._plugins = lookout, finder, topology, plugins
 
-    async def refusals(self, spec: GroupSpec, before: Before) -> list[str]:
+    async def refusals(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
         """Return the reasons why `spec` must not replace the previous spec."""
         is_moved, leaves = self._is_moved(spec, before.spec), self._leaves(spec, before.spec)
         if is_moved:
-            return _paused(before) or _unknown_to(spec, before, await self._lookout.present(before))
+            return _paused(before) or _plugin_change(spec, before, await self._lookout.present(before))
         return await self._of_swarm(spec, before) if leaves else []
 
-    async def _of_swarm(self, spec: GroupSpec, before: Before) -> list[str]:
+    async def _of_swarm(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
         homes = await self._finder.homes(before.spec, spec)
         if homes.leaves and (why := _paused(before)):
             return why
@@ -193,7 +193,7 @@ class LeftBehind:
             return True
 
 
-def _paused(before: Before) -> list[str]:
+def _paused(before: PreviousSpec) -> list[str]:
     """Reject moving a paused group, even an empty one: it still creates machines from an older spec."""
     pause = before.document.paused
     if pause is None or pause.automatic or before.document.removed:
@@ -202,7 +202,7 @@ def _paused(before: Before) -> list[str]:
     return [f"cannot change the instance plugin or cluster of group {before.spec.id} while it is paused. {then}"]
 
 
-def _unknown_to(spec: GroupSpec, before: Before, present: Present) -> list[str]:
+def _plugin_change(spec: GroupSpec, before: PreviousSpec, present: ExistingMachines) -> list[str]:
     """Reject a plugin change while the old plugin may have machines. A freed group passes if listing fails."""
     group, old, new = spec.id, before.spec.instance.plugin, spec.instance.plugin
     if present.silent and not before.freed:
@@ -216,10 +216,12 @@ def _unknown_to(spec: GroupSpec, before: Before, present: Present) -> list[str]:
         there = f"is creating machines with plugin {old}"
     else:
         return []
-    return [f"group {group} {there}, which {new} cannot manage. {way_out(before)}, or give the new group another ID"]
+    return [
+        f"group {group} {there}, which {new} cannot manage. {_removal_advice(before)}, or give the new group another ID"
+    ]
 
 
-def _undrained(before: Before, present: Present, homes: Homes, hosted: bool) -> list[str]:
+def _undrained(before: PreviousSpec, present: ExistingMachines, homes: SwarmMove, hosted: bool) -> list[str]:
     """Reject moving workers to another Swarm: they would count as not joined, and be destroyed without a drain.
 
     Allowed if their cluster is gone, since no drain is possible. `hosted`: their Swarm is not one of skep's clusters.
@@ -238,11 +240,11 @@ def _undrained(before: Before, present: Present, homes: Homes, hosted: bool) -> 
         return []
     return [
         f"group {before.spec.id} has machines {there}. This spec would destroy them without a drain and leave their "
-        f"nodes in the Swarm. {way_out(before)}, or give the new group another ID"
+        f"nodes in the Swarm. {_removal_advice(before)}, or give the new group another ID"
     ]
 
 
-def way_out(before: Before) -> str:
+def _removal_advice(before: PreviousSpec) -> str:
     """Advise how to remove the old machines safely."""
     if before.freed:
         return "Apply the spec that the group had before it was freed and delete it"
@@ -281,9 +283,9 @@ class Harm:
         record: ReadRecord,
     ) -> None:
         self._topology, self._static = topology, static
-        self._lookout = Lookout(catalog, plugins, record)
-        finder = Finder(catalog, topology, clusters, static)
-        self._left_behind = LeftBehind(self._lookout, finder, topology, plugins)
+        self._lookout = MachineLookup(catalog, plugins, record)
+        finder = SwarmLookup(catalog, topology, clusters, static)
+        self._left_behind = OrphanCheck(self._lookout, finder, topology, plugins)
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
         """Raise RefusedError with one line for each reason."""
@@ -311,10 +313,10 @@ class Harm:
             return []
         return [f"group {spec.id} would form cluster {cluster}, which the settings already define. {_OTHER_NAME}"]
 
-    async def _of_managers(self, spec: GroupSpec, before: Before) -> list[str]:
+    async def _of_managers(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
         """Check a change to a manager group. A freed group is protected while its machines exist."""
         if before.document.removed and not before.freed:
-            return [_half_gone(spec)]
+            return [_being_deleted(spec)]
         refusals = (
             self._of_kind(spec, before.spec) or self._of_ids(spec, before.spec) or await self._of_roll(spec, before)
         )
@@ -347,7 +349,7 @@ class Harm:
             ]
         return []
 
-    async def _of_roll(self, spec: GroupSpec, before: Before) -> list[str]:
+    async def _of_roll(self, spec: GroupSpec, before: PreviousSpec) -> list[str]:
         """Reject replacing the machine of the only manager, or of the only one that would remain."""
         if before.spec.allocation.count == 1:
             is_other = self._topology.needs_new_machines(before.spec, spec)
@@ -357,7 +359,7 @@ class Harm:
             told = f"group {spec.id} would be left with one manager, and {_ROLL_TO_ONE}"
         return [told] if is_other and not await self._is_made(spec, before) else []
 
-    async def _is_made(self, spec: GroupSpec, before: Before) -> bool:
+    async def _is_made(self, spec: GroupSpec, before: PreviousSpec) -> bool:
         """Whether the remaining machine already matches `spec`. If it is not listed, compare the specs instead."""
         kept = set(before.spec.allocation.logical_ids) & set(spec.allocation.logical_ids)
         listed = (await self._lookout.present(before)).listed
@@ -367,7 +369,7 @@ class Harm:
         return any(self._topology.is_current(machine, spec, before.document) for machine in staying)
 
 
-def _half_gone(spec: GroupSpec) -> str:
+def _being_deleted(spec: GroupSpec) -> str:
     """Managers of a deleted cluster are removed without regard to quorum, so it may already be lost (N16)."""
     return f"group {spec.id} and its Swarm are being deleted. Apply the spec again when the deletion is complete"
 

@@ -28,7 +28,7 @@ from skep.store.documents import SpecDocument, spec_of
 
 log = structlog.get_logger()
 
-TRIES = 10
+WRITE_ATTEMPTS = 10
 """Attempts to write a spec that is being changed concurrently."""
 
 RESOLVED_AGAIN = "image resolved again"
@@ -54,13 +54,13 @@ class Intake:
         uid: Callable[[], str],
         wake: Callable[[Key], None],
         awaits_apply: Callable[[Key], bool],
-        harm: Harm,
-        clashes: Clashes,
+        safety: Harm,
+        conflicts: Clashes,
         consequences: Consequences,
     ) -> None:
-        self._catalog, self._topology, self._validator, self._harm = catalog, topology, validator, harm
+        self._catalog, self._topology, self._validator, self._safety = catalog, topology, validator, safety
         self._journal, self._clock, self._uid, self._wake = journal, clock, uid, wake
-        self._awaits_apply, self._clashes, self._consequences = awaits_apply, clashes, consequences
+        self._awaits_apply, self._conflicts, self._consequences = awaits_apply, conflicts, consequences
 
     async def read(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[ParsedSpec, ...]:
         """Parse and validate the files, and check them against existing objects.
@@ -69,13 +69,13 @@ class Intake:
         """
         parsed, faults = read(files, kind)
         hidden = [(one, hidden_faults(one)) for one in parsed]
-        readable = [one for one, of_one in hidden if not of_one]
-        await self._validator.check(readable, (*faults, *(fault for _, of_one in hidden for fault in of_one)))
+        readable = [one for one, its_faults in hidden if not its_faults]
+        await self._validator.check(readable, (*faults, *(fault for _, its_faults in hidden for fault in its_faults)))
         if not parsed:
             raise InvalidError([Fault("contains no group or workload", file=f.name) for f in files])
         specs = [p.spec for p in parsed]
-        await self._clashes.refuse(specs)
-        await self._harm.refuse(specs)
+        await self._conflicts.refuse(specs)
+        await self._safety.refuse(specs)
         return parsed
 
     async def apply(
@@ -85,16 +85,16 @@ class Intake:
         specs = [p.spec for p in await self.read(files, options.kind)]
         require_one([spec.key for spec in specs], options.if_generation)
         groups_first = sorted(specs, key=lambda spec: isinstance(spec, WorkloadSpec))
-        changes = {spec.key: await self._applied(spec, who, options) for spec in groups_first}
+        changes = {spec.key: await self._apply_one(spec, who, options) for spec in groups_first}
         return tuple(changes[spec.key] for spec in specs)
 
-    async def _applied(self, spec: Spec, who: str, options: ApplyOptions) -> ChangeView:
+    async def _apply_one(self, spec: Spec, who: str, options: ApplyOptions) -> ChangeView:
         why, resolve = options.why, options.resolve and isinstance(spec, WorkloadSpec)
         if resolve:
             why = f"{why}; {RESOLVED_AGAIN}" if why else RESOLVED_AGAIN
         author = self._author(who, why)
         try:
-            return await self._accept(spec, author, options.adopt, resolve=resolve, only=options.if_generation)
+            return await self._store(spec, author, options.adopt, resolve=resolve, only=options.if_generation)
         except OtherGenerationError as error:
             raise ConflictError(str(error)) from None
 
@@ -103,10 +103,10 @@ class Intake:
 
     async def take(self, spec: Spec, who: str, *, again: bool) -> ChangeView:
         """Store a spec that its plugins have already validated. `again` forces a new generation."""
-        await self._harm.refuse([spec])
-        return await self._accept(spec, self._author(who, ""), again=again)
+        await self._safety.refuse([spec])
+        return await self._store(spec, self._author(who, ""), again=again)
 
-    async def _accept(
+    async def _store(
         self,
         spec: Spec,
         author: Author,
@@ -118,7 +118,7 @@ class Intake:
     ) -> ChangeView:
         """Store a checked spec and describe the change. `only` is the generation that the object must be at."""
         text, again = to_json(spec), again or self._awaits_apply(spec.key)
-        for _ in range(TRIES):
+        for _ in range(WRITE_ATTEMPTS):
             before = await self._catalog.get(spec.key)
             earlier = before or await self._catalog.before(spec.key)
             try:
@@ -133,10 +133,10 @@ class Intake:
             if change == "unchanged":
                 return ChangeView(str(spec.key), change, after.generation)
             effects = await self._consequences.of(earlier, spec, adopt=adopt, resolve=resolve)
-            self._say(spec.key, change, after)
+            self._announce(spec.key, change, after)
             other = fields(before.spec, after.spec) if before is not None and change == "configured" else ()
-            told = tuple(map(explain_field, other))
-            return ChangeView(str(spec.key), change, after.generation, told, other, effects)
+            descriptions = tuple(map(explain_field, other))
+            return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects)
         raise _changed_too_often(spec.key)
 
     async def delete(
@@ -151,9 +151,9 @@ class Intake:
         wanted = {p.spec.key for p in parse(files)}
         require_one([*wanted], if_generation)
         for key in wanted:
-            await self._require(key, if_generation)
-        there = {d.key for d in await self._catalog.list()}
-        return await self._remove(wanted & there, self._author(who, why), cascade)
+            await self._require_generation(key, if_generation)
+        existing = {d.key for d in await self._catalog.list()}
+        return await self._remove(wanted & existing, self._author(who, why), cascade)
 
     async def remove(
         self,
@@ -167,7 +167,7 @@ class Intake:
     ) -> tuple[ChangeView, ...]:
         """Delete one object, and with `cascade` its dependants. `again` retries a failing deletion at once (F5)."""
         await self._catalog.require(key)
-        await self._require(key, if_generation)
+        await self._require_generation(key, if_generation)
         return await self._remove({key}, self._author(who, why), cascade, again=again)
 
     async def _remove(
@@ -181,10 +181,10 @@ class Intake:
             raise RefusedError(f"the cluster is still used by {names}. Delete these first, or use --cascade")
         changes = []
         for key in sorted(keys | {p.key for p in dependants}, key=lambda k: (k.kind is Kind.GROUP, k.name)):
-            changes.append(await self._mark(key, author, again))
+            changes.append(await self._mark_deleted(key, author, again))
         return tuple(changes)
 
-    async def _require(self, key: Key, generation: int | None) -> None:
+    async def _require_generation(self, key: Key, generation: int | None) -> None:
         """Raise ConflictError unless the object is at `generation`. None matches any generation."""
         if generation is None:
             return
@@ -193,12 +193,12 @@ class Intake:
         except OtherGenerationError as error:
             raise ConflictError(str(error)) from None
 
-    async def _mark(self, key: Key, author: Author, again: bool) -> ChangeView:
+    async def _mark_deleted(self, key: Key, author: Author, again: bool) -> ChangeView:
         before = await self._catalog.require(key)
         after = await self._catalog.mark_removed(key, author, again=again)
         effects = await self._consequences.of_removal(before)
         if before.generation != after.generation:
-            self._say(key, "removed", after)
+            self._announce(key, "removed", after)
         return ChangeView(str(key), "removed", after.generation, effects=effects)
 
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
@@ -208,13 +208,13 @@ class Intake:
         would block the deletion forever.
         """
         document = await self._catalog.require(key)
-        await self._require(key, if_generation)
+        await self._require_generation(key, if_generation)
         if not await self._catalog.free(document):
             raise ConflictError(f"{key} was changed while it was being freed; try again")
-        self._say(key, "freed", document, self._author(who, why))
+        self._announce(key, "freed", document, self._author(who, why))
         return ChangeView(str(key), "freed", document.generation)
 
-    async def _go_on(
+    async def _update(
         self,
         key: Key,
         step: Callable[[SpecDocument], Awaitable[tuple[Spec, Author]]],
@@ -223,14 +223,14 @@ class Intake:
         again: bool = False,
     ) -> ChangeView:
         """Read the spec, transform it with `step` and store it. Starts over after a concurrent change."""
-        for _ in range(TRIES):
+        for _ in range(WRITE_ATTEMPTS):
             document = await self._catalog.sound(key)
             if document.removed:
                 raise RefusedError(f"{key} is being deleted")
-            await self._require(key, if_generation)
+            await self._require_generation(key, if_generation)
             spec, author = await step(document)
             try:
-                return await self._accept(spec, author, document.adopt, again=again, only=document.generation)
+                return await self._store(spec, author, document.adopt, again=again, only=document.generation)
             except OtherGenerationError:
                 continue
         raise _changed_too_often(key)
@@ -241,7 +241,7 @@ class Intake:
         async def same(document: SpecDocument) -> tuple[Spec, Author]:
             return spec_of(document.spec), self._author(who, why)
 
-        return await self._go_on(key, same, again=True)
+        return await self._update(key, same, again=True)
 
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
@@ -253,7 +253,7 @@ class Intake:
             await self._validator.check(parse([SourceFile("scale", to_json(spec).decode())]))
             return spec, self._author(who, why)
 
-        return await self._go_on(key, scaled, if_generation)
+        return await self._update(key, scaled, if_generation)
 
     async def rollback(
         self,
@@ -270,23 +270,23 @@ class Intake:
         result passes the same checks as an apply.
         """
 
-        async def gone_back(document: SpecDocument) -> tuple[Spec, Author]:
+        async def rolled_back(document: SpecDocument) -> tuple[Spec, Author]:
             revision = revision_to(document, to, complete)
             spec = sized_like(spec_of(revision.spec), spec_of(document.spec))
             checked = parse([SourceFile(f"generation {revision.generation}", to_json(spec).decode())])
             await self._validator.check(checked)
-            await self._clashes.refuse([spec])
-            await self._harm.refuse([spec])
+            await self._conflicts.refuse([spec])
+            await self._safety.refuse([spec])
             return spec, self._author(who, why or f"rollback to generation {revision.generation}")
 
-        return await self._go_on(key, gone_back, if_generation)
+        return await self._update(key, rolled_back, if_generation)
 
     async def pause(self, key: Key, record: Record, who: str, why: str = "") -> ChangeView:
         """Pause rollouts. Healing and scaling continue (W49).
 
         An automatic pause becomes a manual one, which a new spec does not end.
         """
-        for _ in range(TRIES):
+        for _ in range(WRITE_ATTEMPTS):
             document = await self._catalog.sound(key)
             if document.removed:
                 raise RefusedError(f"{key} is being deleted")
@@ -297,13 +297,13 @@ class Intake:
                 await self._catalog.set_paused(document, begin(document, record, who, author.when_s, why))
             except ConflictError:
                 continue
-            self._say(key, "paused", document, author)
+            self._announce(key, "paused", document, author)
             return ChangeView(str(key), "paused", document.generation)
         raise _changed_too_often(key)
 
     async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
         """Resume rollouts. After an automatic pause, retry the failed rollout as a new generation (W47)."""
-        for _ in range(TRIES):
+        for _ in range(WRITE_ATTEMPTS):
             document = await self._catalog.require(key)
             if document.paused is None:
                 return ChangeView(str(key), "unchanged", document.generation)
@@ -314,11 +314,11 @@ class Intake:
                 await self._catalog.set_paused(document, None)
             except ConflictError:
                 continue
-            self._say(key, "resumed", document, self._author(who, why))
+            self._announce(key, "resumed", document, self._author(who, why))
             return ChangeView(str(key), "resumed", document.generation)
         raise _changed_too_often(key)
 
-    def _say(self, key: Key, change: str, document: SpecDocument, author: Author | None = None) -> None:
+    def _announce(self, key: Key, change: str, document: SpecDocument, author: Author | None = None) -> None:
         """Record an event and wake the worker. The author defaults to that of the newest revision."""
         by = author or document.history[0]
         self._journal.say(key, change.capitalize(), f"generation {document.generation} {attribution(by.who, by.why)}")
@@ -328,7 +328,7 @@ class Intake:
 
 
 def _changed_too_often(key: Key) -> ConflictError:
-    return ConflictError(f"{key} was changed {TRIES} times while it was being written; try again")
+    return ConflictError(f"{key} was changed {WRITE_ATTEMPTS} times while it was being written; try again")
 
 
 def _scaled(spec: Spec, count: int) -> Spec:

@@ -26,14 +26,14 @@ class Clashes:
         stored = {document.key: document for document in await self._catalog.list() if not document.removed}
         workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
         groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
-        told = [
+        conflicts = [
             *self._of_groups(groups, stored),
             *await self._of_machines(groups, stored),
             *await self._of_workloads(workloads, specs, stored),
             *await self._of_ports(workloads, specs, stored),
         ]
-        if told:
-            raise RefusedError("\n".join(told))
+        if conflicts:
+            raise RefusedError("\n".join(conflicts))
 
     # --- Groups
 
@@ -45,8 +45,8 @@ class Clashes:
         there = {key: spec for key, spec in before.items() if key not in applied}
         for spec in sorted(specs, key=lambda one: one.key not in before):
             for other in there.values():
-                why = self._why_not_both(spec, other)
-                if why and not self._was_so(before, spec.key, other.key):
+                why = self._group_conflict(spec, other)
+                if why and not self._already_conflict(before, spec.key, other.key):
                     yield f"group {spec.id} conflicts with group {other.id}: {why}"
             there[spec.key] = spec
 
@@ -59,18 +59,18 @@ class Clashes:
         # These groups give up every address that their specs do not name.
         yielding = {id for id, allocation in after.items() if allocation.logical_ids or not allocation.count}
         yielding |= {d.key.name for d in await self._catalog.list() if d.key.kind == "group" and d.removed}
-        told = []
+        conflicts = []
         for spec in specs:
             known = set(before[spec.id].logical_ids if spec.id in before else ())
             new = [id for id in spec.allocation.logical_ids if id not in known and _is_address(id)]
             holders = await self._holders(spec) if new else {}
-            told += [
+            conflicts += [
                 f"group {spec.id} cannot use the address {address}: a machine of group {holders[address]} has it. Use "
                 f"the ID {holders[address]} to update that group, or choose other LogicalIDs"
                 for address in new
                 if address in holders and holders[address] not in yielding
             ]
-        return told
+        return conflicts
 
     async def _holders(self, spec: GroupSpec) -> Mapping[str, str]:
         """The group of each address in use; empty if the plugin can't tell."""
@@ -80,11 +80,11 @@ class Clashes:
         except (NotFoundError, InvalidError, UnavailableError):
             return {}
 
-    def _was_so(self, before: Mapping[Key, GroupSpec], one: Key, other: Key) -> bool:
+    def _already_conflict(self, before: Mapping[Key, GroupSpec], one: Key, other: Key) -> bool:
         """Whether both are stored and clash already."""
-        return one in before and other in before and bool(self._why_not_both(before[one], before[other]))
+        return one in before and other in before and bool(self._group_conflict(before[one], before[other]))
 
-    def _why_not_both(self, one: GroupSpec, other: GroupSpec) -> str:
+    def _group_conflict(self, one: GroupSpec, other: GroupSpec) -> str:
         if one.id.casefold() == other.id.casefold():
             return f"their IDs differ only in case. Use the ID {other.id} to update that group, or choose another ID"
         if not self._is_same_plugin(one, other):
@@ -152,20 +152,20 @@ class Clashes:
         for name, ports in there.items():
             for port in ports:
                 users.setdefault(port, []).append(name)
-        places, told = self._clusters(applied, stored), dict[tuple[str, frozenset[str]], str]()
+        places, conflicts = self._clusters(applied, stored), dict[tuple[str, frozenset[str]], str]()
         for spec in publishing:
             for port in there[spec.name]:
                 for other in users[port]:
                     pair = frozenset({spec.name, other})
-                    if len(pair) == 1 or (port, pair) in told or places[spec.name] != places[other]:
+                    if len(pair) == 1 or (port, pair) in conflicts or places[spec.name] != places[other]:
                         continue
                     is_new = _is_taken(port, pair, there) and not _is_taken(port, pair, before)
                     if is_new and await self._is_swarm(places[spec.name]):
-                        told[port, pair] = (
+                        conflicts[port, pair] = (
                             f"workload {spec.name} conflicts with workload {other}: both publish port {port} on the "
                             f"Swarm {places[spec.name]}; choose another port"
                         )
-        return list(told.values())
+        return list(conflicts.values())
 
     def _clusters(self, applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]) -> Mapping[str, str]:
         """Return the cluster of each workload after the apply."""

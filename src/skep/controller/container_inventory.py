@@ -140,7 +140,7 @@ GONE_MAX = 1000
 
 
 @dataclass(slots=True)
-class _Shelf:
+class _EngineCache:
     """The known containers of one engine, by ID. `gone` holds the IDs of removed ones."""
 
     containers: dict[str, Container] = field(default_factory=dict)
@@ -149,7 +149,7 @@ class _Shelf:
     def doubts(self, listed: Container) -> bool:
         """Whether the listed state looks stale: the container was removed, or was further along in its lifecycle."""
         known = self.containers.get(listed.id)
-        return listed.id in self.gone or (known is not None and _age(listed) < _age(known))
+        return listed.id in self.gone or (known is not None and _stage(listed) < _stage(known))
 
     def drop(self, container: str) -> None:
         self.containers.pop(container, None)
@@ -188,7 +188,7 @@ class Listings:
         self.cluster, self.hidden = cluster, hidden
         self._book, self._workload, self._labels = book, workload, labels
         self._down = DownNodes(book.now_s)
-        self._shelves: dict[str, _Shelf] = {}
+        self._caches: dict[str, _EngineCache] = {}
         self._late: dict[str, asyncio.Task[bool]] = {}
         self._slow: set[str] = set()
         """Engines whose listing took longer than PATIENCE_S."""
@@ -204,7 +204,7 @@ class Listings:
         lost = frozenset(e.source for e in sight.engines if e.lost)
         silent = frozenset(e.source for e in sight.engines if not answers.get(e.source) and e.source not in lost)
         found = self._found([e.source for e in sight.engines if e.source not in lost], silent)
-        unlisted = set(asked) if self.hidden.any() else {s for s in silent if s not in self._shelves}
+        unlisted = set(asked) if self.hidden.any() else {s for s in silent if s not in self._caches}
         away = self._away(sight)
         there = tuple(f for f in found if f.container.node not in away.lost)
         partitioned = sight.partitioned or away.partitioned
@@ -223,30 +223,30 @@ class Listings:
         """Return each container once, preferring reachable sources. An engine may be configured under two URLs."""
         found: dict[str, Found] = {}
         for source in sorted(sources, key=lambda s: s in silent):
-            for container in self._shelf(source).containers.values():
+            for container in self._cache(source).containers.values():
                 found.setdefault(container.id, Found(source, container, stale=source in silent))
         return tuple(found.values())
 
     def made(self, source: str, container: Container) -> None:
         """Record a new container, overriding stale listings. An engine's first listing is always trusted."""
         self.hidden.made(container.id, container.labels.get(container_spec.REQUEST_LABEL, ""))
-        shelf = self._shelves.get(source)
-        if shelf is not None and not shelf.doubts(container):
-            shelf.containers[container.id] = container
+        cache = self._caches.get(source)
+        if cache is not None and not cache.doubts(container):
+            cache.containers[container.id] = container
 
     def started(self, source: str, container: str) -> None:
         """Record a start, overriding stale listings. Health is `starting` until the engine reports it (W42)."""
-        shelf = self._shelf(source)
-        if container in shelf.containers:
-            self.made(source, replace(shelf.containers[container], state="running", health="starting"))
+        cache = self._cache(source)
+        if container in cache.containers:
+            self.made(source, replace(cache.containers[container], state="running", health="starting"))
 
     def removed(self, source: str, container: str) -> None:
         """Record a removal, overriding stale listings."""
-        if source in self._shelves:
-            self._shelves[source].drop(container)
+        if source in self._caches:
+            self._caches[source].drop(container)
 
-    def _shelf(self, source: str) -> _Shelf:
-        return self._shelves.get(source) or _Shelf()
+    def _cache(self, source: str) -> _EngineCache:
+        return self._caches.get(source) or _EngineCache()
 
     async def _answers(self, source: str) -> bool:
         """List the engine and return whether it responded in time. Earlier requests may be stale (W17)."""
@@ -281,28 +281,28 @@ class Listings:
         engine = self._book.engine(self.cluster, source)
         answer = await engine.containers({service_spec.STATE_LABEL: self._workload})
         # Read after the response, to include containers created or removed during the request.
-        shelf = self._shelves.get(source, _Shelf())
+        cache = self._caches.get(source, _EngineCache())
         listed = {c.id: c for c in answer if _counts(c) and self._concerns(c)}
         self.hidden.listed({c.labels.get(container_spec.REQUEST_LABEL, "") for c in listed.values()}, listed)
-        self._down.listed({c.node for c in listed.values() if not _is_told(c)})
-        doubted = [id for id in shelf.containers if id not in listed]
-        late = {*self._book.take_befallen(self.cluster, source, listed), *_revived(shelf, listed)}
-        late |= self._first_seen(shelf, listed)
-        doubted += [id for id, c in listed.items() if _is_told(c) and (id in late or shelf.doubts(c))]
-        looks = await asyncio.gather(*(self._look(source, shelf.containers.get(id) or listed[id]) for id in doubted))
-        self._shelves[source] = shelf
-        _believe(shelf, listed, dict(zip(doubted, looks, strict=True)))
+        self._down.listed({c.node for c in listed.values() if not _is_node_up(c)})
+        doubted = [id for id in cache.containers if id not in listed]
+        late = {*self._book.take_befallen(self.cluster, source, listed), *_revived(cache, listed)}
+        late |= self._first_seen(cache, listed)
+        doubted += [id for id, c in listed.items() if _is_node_up(c) and (id in late or cache.doubts(c))]
+        looks = await asyncio.gather(*(self._inspect(source, cache.containers.get(id) or listed[id]) for id in doubted))
+        self._caches[source] = cache
+        _merge(cache, listed, dict(zip(doubted, looks, strict=True)))
 
     def _concerns(self, container: Container) -> bool:
         """Whether the container is ours or unowned."""
         ours = all(container.labels.get(name) == value for name, value in self._labels.items())
         return ours or container_spec.is_unowned(container)
 
-    def _first_seen(self, shelf: _Shelf, listed: Mapping[str, Container]) -> set[str]:
+    def _first_seen(self, cache: _EngineCache, listed: Mapping[str, Container]) -> set[str]:
         """Return new containers of a classic Swarm. Its list may be a minute old, but inspecting by ID is current."""
-        return set(listed) - set(shelf.containers) if self.hidden.is_possible else set()
+        return set(listed) - set(cache.containers) if self.hidden.is_possible else set()
 
-    async def _look(self, source: str, known: Container) -> Container | None:
+    async def _inspect(self, source: str, known: Container) -> Container | None:
         """Inspect a container. A classic Swarm fails if the node is down, and reports uncached ones as missing."""
         try:
             found = await self._book.engine(self.cluster, source).container(known.id)
@@ -322,38 +322,38 @@ def _unsure_of(known: Container) -> Container:
     return known if known.state in ENDED else replace(known, state="unknown")
 
 
-def _is_told(listed: Container) -> bool:
+def _is_node_up(listed: Container) -> bool:
     """Whether the container's node is reachable. A classic Swarm also lists containers that it cannot inspect."""
     return listed.state != "unknown"
 
 
-def _revived(shelf: _Shelf, listed: Mapping[str, Container]) -> Iterator[str]:
+def _revived(cache: _EngineCache, listed: Mapping[str, Container]) -> Iterator[str]:
     """Yield exited containers that are listed as alive: they were restarted by hand, or the listing is stale."""
     for id, container in listed.items():
-        before = shelf.containers.get(id)
+        before = cache.containers.get(id)
         if before is not None and before.state in ENDED and container.state not in ENDED:
             yield id
 
 
-def _believe(shelf: _Shelf, listed: Mapping[str, Container], looks: Mapping[str, Container | None]) -> None:
+def _merge(cache: _EngineCache, listed: Mapping[str, Container], looks: Mapping[str, Container | None]) -> None:
     """Update the inventory. Inspections and skep's own recent actions override the listing."""
     for id, container in listed.items():
-        if not shelf.doubts(container) and shelf.containers.get(id) != container:
-            shelf.containers[id] = container
+        if not cache.doubts(container) and cache.containers.get(id) != container:
+            cache.containers[id] = container
     for id, found in looks.items():
         if found is None or not _counts(found):
-            shelf.drop(id)
+            cache.drop(id)
         else:
-            shelf.containers[id] = found
-            shelf.gone.pop(id, None)
+            cache.containers[id] = found
+            cache.gone.pop(id, None)
 
 
-def _age(container: Container) -> int:
+def _stage(container: Container) -> int:
     """Return the lifecycle stage: created, running or exited."""
-    return _AGES.get(container_spec.life_of(container), 1)
+    return _STAGES.get(container_spec.life_of(container), 1)
 
 
-_AGES = {Life.STOPPED: 0, Life.RUNNING: 1, Life.DEAD: 2}
+_STAGES = {Life.STOPPED: 0, Life.RUNNING: 1, Life.DEAD: 2}
 
 
 def _counts(container: Container) -> bool:

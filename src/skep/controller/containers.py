@@ -57,7 +57,7 @@ class ContainerWorkload:
 
 
 @dataclass(frozen=True, slots=True)
-class _Marks:
+class _Identity:
     """A container's identity: from its labels, or from the store if it was adopted (W20).
 
     foreign: its adoption is pending.
@@ -84,7 +84,7 @@ class ContainerActuator:
         self._book, self._listings, self._adoptions = book, listings, adoptions
         self.found: tuple[Found, ...] = ()
         self.foreign: tuple[Found, ...] = ()
-        self._heirless: frozenset[str] = frozenset()
+        self._orphan_ids: frozenset[str] = frozenset()
         """IDs of orphaned containers to adopt."""
         self._vanished: frozenset[str] = frozenset()
         """IDs of adopted containers that no longer exist."""
@@ -120,12 +120,12 @@ class ContainerActuator:
         others = [(f, marks) for f, marks in owned if not self._is_ours(marks)]
         alive = [f for f, _ in own if container_spec.life_of(f.container) is not Life.DEAD]
         # Adopt orphans only while replicas are missing.
-        heirless = await self._nobodys(desired, others) if len(alive) < max(1, desired.size) else []
-        self._heirless = frozenset(f.container.id for f, marks in heirless if marks.foreign)
-        taken_over = {f.container.id for f, _ in heirless}
+        orphans = await self._orphans(desired, others) if len(alive) < max(1, desired.size) else []
+        self._orphan_ids = frozenset(f.container.id for f, marks in orphans if marks.foreign)
+        taken_over = {f.container.id for f, _ in orphans}
         left_over = [(f, marks) for f, marks in others if f.container.id not in taken_over]
         workload = self._workload
-        ours = [*own, *heirless, *(one for one in left_over if workload.adopt and one[1].uid != workload.uid)]
+        ours = [*own, *orphans, *(one for one in left_over if workload.adopt and one[1].uid != workload.uid)]
         members = [self._member(f, marks) for f, marks in ours]
         choice = Choice()
         if self._workload.adopt and not desired.removed:
@@ -135,12 +135,14 @@ class ContainerActuator:
         members += [self._member(f, self._marks_to_be(desired, choice.slots[f.container.id])) for f in taken]
         self.found = (*(f for f, _ in ours), *taken)
         self.foreign = () if self._workload.adopt else tuple(f for f, _ in left_over)
-        await self._remember(desired, [(f, marks) for f, marks in heirless if not marks.foreign])
+        await self._remember(desired, [(f, marks) for f, marks in orphans if not marks.foreign])
         self._vanished = self._gone(listing, adopted)
         left = [f for f in unowned if f.container.id not in choice.slots]
         return self._observed(listing, members, choice.unsure, left_alone(desired.key.name, left, choice.refused))
 
-    async def _nobodys(self, desired: Desired, others: Sequence[tuple[Found, _Marks]]) -> list[tuple[Found, _Marks]]:
+    async def _orphans(
+        self, desired: Desired, others: Sequence[tuple[Found, _Identity]]
+    ) -> list[tuple[Found, _Identity]]:
         """Return the containers that no running skep owns, each with the identity it gets on adoption.
 
         The content decides whether a container is current, since the key of its fingerprint is lost.
@@ -161,7 +163,7 @@ class ContainerActuator:
             marked.append((one, replace(marks, uid=self._workload.uid, fingerprint=fingerprint, foreign=foreign)))
         return marked
 
-    async def _remember(self, desired: Desired, ended: Sequence[tuple[Found, _Marks]]) -> None:
+    async def _remember(self, desired: Desired, ended: Sequence[tuple[Found, _Identity]]) -> None:
         """Adopt orphans that are not running, which needs no action. A dry run stores nothing."""
         for found, marks in ended if self._workload.uid else ():
             adopted = Adopted(found.container.id, found.source, marks.slot, marks.uid, marks.fingerprint)
@@ -203,8 +205,8 @@ class ContainerActuator:
         lives = (self._workload.uid, *self._workload.lives)
         return {a.id: a for a in (await self._adoptions.of(desired.key)).values() if a.uid in lives}
 
-    def _marks_to_be(self, desired: Desired, slot: str) -> _Marks:
-        return _Marks(slot, self._workload.uid, desired.fingerprint, foreign=True)
+    def _marks_to_be(self, desired: Desired, slot: str) -> _Identity:
+        return _Identity(slot, self._workload.uid, desired.fingerprint, foreign=True)
 
     def _gone(self, listing: Listing, adopted: Mapping[str, Adopted]) -> frozenset[str]:
         """Return the adopted containers that no longer exist. Empty unless every engine was listed."""
@@ -225,12 +227,12 @@ class ContainerActuator:
             beside=beside,
         )
 
-    def _is_ours(self, marks: _Marks) -> bool:
+    def _is_ours(self, marks: _Identity) -> bool:
         """Whether this workload owns the container. A half-finished adoption does not count (W21, W22)."""
         is_coming = marks.half and marks.uid == self._workload.uid
         return not is_coming and marks.uid in (self._workload.uid, *self._workload.lives)
 
-    def _member(self, found: Found, marks: _Marks) -> Member:
+    def _member(self, found: Found, marks: _Identity) -> Member:
         """Convert a container for the planner. It is outdated if it has another UID or violates the constraints.
 
         An exited container stays exited while its engine is unreachable, since only skep would restart it (W7).
@@ -380,7 +382,7 @@ class ContainerActuator:
         An orphan is also renamed, so that its previous owner sees the adoption if it returns.
         """
         uid = self._workload.uid
-        if member.id in self._heirless:
+        if member.id in self._orphan_ids:
             engine = self._engine(member.source)
             there = await engine.container(member.id)
             if there is not None and can(engine, Reveals):
@@ -413,11 +415,11 @@ class ContainerActuator:
         return self._book.engine(self._workload.cluster, source)
 
 
-def _marks_of(container: Container, adopted: Mapping[str, Adopted]) -> _Marks:
+def _marks_of(container: Container, adopted: Mapping[str, Adopted]) -> _Identity:
     known, labels, keeper = adopted.get(container.id), container.labels, keeper_of(container.name)
     if known is not None and keeper in ("", known.uid):
-        return _Marks(known.slot, known.uid, known.fingerprint)
-    return _Marks(
+        return _Identity(known.slot, known.uid, known.fingerprint)
+    return _Identity(
         labels.get(container_spec.SLOT_LABEL, ""),
         keeper or labels.get(service_spec.UID_LABEL, ""),
         labels.get(service_spec.FINGERPRINT_LABEL, ""),

@@ -114,9 +114,9 @@ class Core:
         self._topology = Topology(world.plugins, world.clusters.standing, self._made_in)
         self._catalog = Catalog(world.store, options.history)
         self._journal = Journal(world.store, world.clock, options.events_kept)
-        self._harm = Harm(self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record)
-        self._consequences = Consequences(self._topology, self._seen, self._record)
-        self._intake = Intake(
+        self._safety = Harm(self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record)
+        self._effects = Consequences(self._topology, self._seen, self._record)
+        self._commands = Intake(
             self._catalog,
             self._topology,
             Validator(world.plugins, Destinations(self._catalog, self._topology, world.static)),
@@ -125,15 +125,15 @@ class Core:
             lambda: f"{world.rng.getrandbits(64):016x}",
             world.hub.wake,
             self._awaits_apply,
-            self._harm,
+            self._safety,
             Clashes(self._catalog, self._topology, world.plugins, world.static),
-            self._consequences,
+            self._effects,
         )
-        world.clusters.attach(self._formed, lambda group: self._made_in(Key(Kind.GROUP, group)))
-        self._keepers = Keepers(world.clock, options.controller, self._lives)
+        world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
+        self._owner_probes = Keepers(world.clock, options.controller, self._managed_uids)
         self._reconcilers: dict[Kind, Reconciler] = {}
         self._records: Records | None = None
-        self._board = Board(self._shown)
+        self._view_cache = Board(self._view_for_cache)
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
@@ -142,59 +142,59 @@ class Core:
         Raises StaleTermError if another controller takes over, and RefusedError if the settings and a stored manager
         group define the same cluster.
         """
-        await self._refuse_two_of_a_name()
+        await self._check_cluster_names()
         term = await self._world.store.acquire(holder)
         await self._world.clusters.begin(term)
         await self._journal.load()
-        records = Records(self._world.store, self._world.clock, term, self._board.changed)
+        records = Records(self._world.store, self._world.clock, term, self._view_cache.changed)
         await records.recall({d.key for d in await self._catalog.list()})
         self._records = records
         try:
             async with asyncio.TaskGroup() as group:
-                self._begin(group, records)
+                self._start_workers(group, records)
                 self.ready.set()
         finally:
             self.ready.clear()
             self._world.hub.detach()
 
-    async def _refuse_two_of_a_name(self) -> None:
-        both = sorted((await self._formed()) & set(self._world.static.names()))
+    async def _check_cluster_names(self) -> None:
+        both = sorted((await self._formed_clusters()) & set(self._world.static.names()))
         if both:
             raise RefusedError(
                 f"cluster {both[0]} is defined both in the settings and by a manager group. Rename the cluster in the "
                 "settings"
             )
 
-    async def _formed(self) -> frozenset[str]:
+    async def _formed_clusters(self) -> frozenset[str]:
         """Return the clusters that manager groups form."""
         return self._topology.formed(await self._catalog.list(Kind.GROUP))
 
-    async def _lives(self) -> frozenset[str]:
+    async def _managed_uids(self) -> frozenset[str]:
         """Return the UIDs of all managed objects, including predecessors that are still being deleted."""
         return frozenset(uid for d in await self._catalog.list() for uid in (d.uid, *d.lives))
 
     def _made_in(self, key: Key) -> str:
-        return self._kept().made_in(key)
+        return self._require_records().made_in(key)
 
-    def _begin(self, group: asyncio.TaskGroup, records: Records) -> None:
+    def _start_workers(self, group: asyncio.TaskGroup, records: Records) -> None:
         """Start a reconciler and its workers for each kind, and the event streams that wake them."""
         world, options = self._world, self._options
         actions = Actions(group, world.clock, world.hub.wake)
         controllers = {}
-        for kind, level in self._levels(records.term).items():
+        for kind, backend in self._backends(records.term).items():
             self._reconcilers[kind] = reconciler = Reconciler(
-                level, self._catalog, records, self._journal, actions, world.clock, world.rng
+                backend, self._catalog, records, self._journal, actions, world.clock, world.rng
             )
             controllers[kind] = Controller(
-                kind, reconciler, self._catalog, world.clock, world.rng, options.resync_s, self._board
+                kind, reconciler, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache
             )
         world.hub.attach(lambda key: controllers[key.kind].wake(key), self._keys_on)
-        watch = Watch(world.hub, world.clusters, world.static, world.clock, options.controller, self._keepers.hear)
+        watch = Watch(world.hub, world.clusters, world.static, world.clock, options.controller, self._owner_probes.hear)
         for kind, controller in controllers.items():
             group.create_task(controller.run(), name=f"controller {kind}")
         group.create_task(watch.run(world.watched, controllers[Kind.GROUP].wake_all), name="watch")
 
-    def _levels(self, term: int) -> dict[Kind, Level]:
+    def _backends(self, term: int) -> dict[Kind, Level]:
         world, options = self._world, self._options
         return {
             Kind.GROUP: Machines(
@@ -208,10 +208,10 @@ class Core:
                 options.burst,
                 options.own_machine,
             ),
-            Kind.WORKLOAD: self._workloads(term),
+            Kind.WORKLOAD: self._workload_backend(term),
         }
 
-    def _workloads(self, term: int) -> Level:
+    def _workload_backend(self, term: int) -> Level:
         world, options = self._world, self._options
         name, limits = options.controller, options.limits
         groups = Groups(self._topology, self.standing, world.clock)
@@ -225,11 +225,11 @@ class Core:
             limits,
             groups,
             world.mark_of_login,
-            self._keepers,
+            self._owner_probes,
         )
         containers = ContainerLevel(
             world.static,
-            Adoptions(world.store, term, self._keepers),
+            Adoptions(world.store, term, self._owner_probes),
             world.secrets,
             name,
             limits,
@@ -250,9 +250,9 @@ class Core:
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
     ) -> tuple[ChangeView, ...]:
         """Store the specs. The next reconcile flushes the events, so the caller waits for only one disk write."""
-        return await self._begun_anew(await self._intake.apply(files, who, options))
+        return await self._repair_records(await self._commands.apply(files, who, options))
 
-    async def _begun_anew(self, changes: tuple[ChangeView, ...]) -> tuple[ChangeView, ...]:
+    async def _repair_records(self, changes: tuple[ChangeView, ...]) -> tuple[ChangeView, ...]:
         """Reset unreadable records of the changed objects. Such a record blocks its object until the next change."""
         for change in changes:
             if self._records is not None and change.change != "unchanged":
@@ -261,14 +261,14 @@ class Core:
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make, without storing anything."""
-        specs = [p.spec for p in await self._intake.read(files, options.kind)]
-        there = {document.key for document in await self._catalog.list()}
-        await self._refresh(*(spec.key for spec in specs if spec.key in there))
-        return await Preview(self._catalog, self._running, self._consequences, self._awaits_apply).plan(specs, options)
+        specs = [p.spec for p in await self._commands.read(files, options.kind)]
+        existing = {document.key for document in await self._catalog.list()}
+        await self._refresh(*(spec.key for spec in specs if spec.key in existing))
+        return await Preview(self._catalog, self._reconciler, self._effects, self._awaits_apply).plan(specs, options)
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
         """Validate the files and return the keys that they define."""
-        return tuple(str(p.spec.key) for p in await self._intake.read(files))
+        return tuple(str(p.spec.key) for p in await self._commands.read(files))
 
     async def delete(
         self,
@@ -278,7 +278,7 @@ class Core:
         why: str = "",
         if_generation: int | None = None,
     ) -> tuple[ChangeView, ...]:
-        return await self._begun_anew(await self._intake.delete(files, who, cascade, why, if_generation))
+        return await self._repair_records(await self._commands.delete(files, who, cascade, why, if_generation))
 
     async def remove(
         self,
@@ -290,8 +290,8 @@ class Core:
         why: str = "",
         if_generation: int | None = None,
     ) -> tuple[ChangeView, ...]:
-        return await self._begun_anew(
-            await self._intake.remove(key, who, cascade, again=again, why=why, if_generation=if_generation)
+        return await self._repair_records(
+            await self._commands.remove(key, who, cascade, again=again, why=why, if_generation=if_generation)
         )
 
     async def take(self, spec: GroupSpec, who: str, *, pretend: bool) -> None:
@@ -300,40 +300,40 @@ class Core:
         Failed actions are retried at once, even if the spec is unchanged (W38, F5).
         """
         if pretend:
-            await self._harm.refuse([spec])
+            await self._safety.refuse([spec])
             return
         has_failed = any(failure.count for failure in (await self._record(spec.key)).ledger.failures)
-        await self._intake.take(spec, who, again=has_failed)
+        await self._commands.take(spec, who, again=has_failed)
         await self._journal.flush()
 
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        change = await self._intake.free(key, who, why, if_generation)
+        change = await self._commands.free(key, who, why, if_generation)
         if self._records is not None:
             await self._records.let_go(key)
         await self._journal.flush()
         return change
 
     async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
-        return (await self._begun_anew((await self._intake.retry(key, who, why),)))[0]
+        return (await self._repair_records((await self._commands.retry(key, who, why),)))[0]
 
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
-        return await self._intake.scale(key, count, who, why, if_generation)
+        return await self._commands.scale(key, count, who, why, if_generation)
 
     async def rollback(
         self, key: Key, to: int | None, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
         complete = complete_ones(await self._record(key))
-        return await self._intake.rollback(key, to, who, why, if_generation, complete)
+        return await self._commands.rollback(key, to, who, why, if_generation, complete)
 
     async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
-        change = await self._intake.pause(key, await self._record(key), who, why)
+        change = await self._commands.pause(key, await self._record(key), who, why)
         await self._journal.flush()
         return change
 
     async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
-        change = await self._intake.resume(key, who, why)
+        change = await self._commands.resume(key, who, why)
         await self._journal.flush()
         return change
 
@@ -346,10 +346,10 @@ class Core:
         return await self._catalog.list(kind)
 
     async def standing(self, key: Key) -> Standing:
-        reconciler = self._running(key.kind)
+        reconciler = self._reconciler(key.kind)
         return Standing(reconciler.seen(key), await self._record(key), reconciler.trouble(key))
 
-    def _running(self, kind: Kind) -> Reconciler:
+    def _reconciler(self, kind: Kind) -> Reconciler:
         """Return the reconciler of a kind. Raises UnavailableError during startup."""
         if kind not in self._reconcilers:
             raise UnavailableError("skep is starting; try again in a moment")
@@ -365,16 +365,16 @@ class Core:
         documents = await self._catalog.list(kind)
         if fresh:
             await self._refresh(*(d.key for d in documents))
-        listed = await self._board.listed(documents, self._world.clock.monotonic_s())
-        losses = self._running(Kind.GROUP).recent_losses() if documents else {}
+        listed = await self._view_cache.listed(documents, self._world.clock.monotonic_s())
+        losses = self._reconciler(Kind.GROUP).recent_losses() if documents else {}
         return replace(listed, views=[after_losses(view, losses) for view in listed.views]) if losses else listed
 
-    async def _shown(self, document: SpecDocument) -> tuple[KeyView, float | None]:
-        seen = self._running(document.key.kind).seen(document.key)
+    async def _view_for_cache(self, document: SpecDocument) -> tuple[KeyView, float | None]:
+        seen = self._reconciler(document.key.kind).seen(document.key)
         return await self._key_view(document), seen.at_s if seen else None
 
     async def _key_view(self, document: SpecDocument) -> KeyView:
-        reconciler, key = self._running(document.key.kind), document.key
+        reconciler, key = self._reconciler(document.key.kind), document.key
         record = await self._record(key)
         return key_view(document, record, reconciler.seen(key), self._now(), reconciler.trouble(key))
 
@@ -382,8 +382,8 @@ class Core:
         """Return the fresh, detailed status of one object."""
         document = await self._catalog.require(key)
         await self._refresh(key)
-        seen, record = self._running(key.kind).seen(key), await self._record(key)
-        view = after_losses(await self._key_view(document), self._running(Kind.GROUP).recent_losses())
+        seen, record = self._reconciler(key.kind).seen(key), await self._record(key)
+        view = after_losses(await self._key_view(document), self._reconciler(Kind.GROUP).recent_losses())
         return await described(view, seen, record, self._now())
 
     def _seen(self, key: Key) -> Seen | None:
@@ -401,9 +401,9 @@ class Core:
         return Now(self._world.clock.monotonic_s(), self._world.clock.wall_s())
 
     async def _record(self, key: Key) -> Record:
-        return await self._kept().glance(key)
+        return await self._require_records().glance(key)
 
-    def _kept(self) -> Records:
+    def _require_records(self) -> Records:
         """Return the record store. Raises UnavailableError during startup."""
         if self._records is None:
             raise UnavailableError("skep is starting; try again in a moment")
@@ -421,7 +421,7 @@ class Core:
             old = [key for key in old if self._age_s(key) > FRESH_S]
 
     def _age_s(self, key: Key) -> float:
-        seen = self._running(key.kind).seen(key)
+        seen = self._reconciler(key.kind).seen(key)
         return self._world.clock.monotonic_s() - seen.at_s if seen else float("inf")
 
     async def history(self, key: Key, hidden: bool = False) -> tuple[RevisionView, ...]:
@@ -447,15 +447,15 @@ class Core:
 
     async def recover(self, cluster: str, manager: str, who: str, why: str = "", *, confirmed: bool) -> RecoveryView:
         """Recover a Swarm's quorum. Unavailable during startup, when another controller may still be acting."""
-        self._kept()
+        self._require_records()
         recovery = Recovery(self._world.clusters, self._world.engines)
         survivor = await recovery.survivor(cluster, manager)
         places = self._topology.places(await self._catalog.list(Kind.GROUP))
         group = next((str(p.key) for p in places if p.cluster == cluster and p.role is Role.MANAGER), "")
         if confirmed:
             await recovery.go_on_from(cluster, survivor)
-            said = f"cluster {cluster} was recovered from manager {survivor.name} {attribution(who, why)}"
-            self._journal.say(group or f"cluster/{cluster}", "Recovered", said)
+            message = f"cluster {cluster} was recovered from manager {survivor.name} {attribution(who, why)}"
+            self._journal.say(group or f"cluster/{cluster}", "Recovered", message)
             await self._journal.flush()
             self._world.hub.cluster_changed(cluster)
         return RecoveryView(cluster, survivor.name, survivor.managers, group, confirmed)

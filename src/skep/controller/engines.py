@@ -101,7 +101,7 @@ PROBE_TIMEOUT_S = 10.0
 PATIENCE_S = 2.0
 """How long callers wait for a recently started probe. They do not wait if the previous probe failed."""
 
-BEFALLEN_MAX = 1000
+EVENTS_MAX = 1000
 """Container events remembered per engine. This exceeds the containers that skep runs on one."""
 
 
@@ -183,9 +183,9 @@ class EngineBook:
         cluster, endpoint = self._cluster(name), self._endpoint(name, source)
         if endpoint.silent_since_s is not None:
             return
-        self._fall_silent(endpoint, reason, self._clock.monotonic_s())
+        self._mark_unreachable(endpoint, reason, self._clock.monotonic_s())
         endpoint.due_s = endpoint.asked_s + PROBE_S
-        self._tell(cluster)
+        self._notify(cluster)
 
     def suspect(self, name: str, source: str) -> None:
         """Schedule an early probe, without marking the engine unreachable."""
@@ -219,9 +219,9 @@ class EngineBook:
         endpoint.heard_s = self._clock.monotonic_s()
         if endpoint.silent_since_s is None or not endpoint.state.heard:
             return
-        self._end_silence(endpoint)
+        self._mark_reachable(endpoint)
         endpoint.due_s = min(endpoint.due_s, self._clock.monotonic_s() + TRUST_S)
-        self._tell(cluster)
+        self._notify(cluster)
 
     def now_s(self) -> float:
         """Return the monotonic time."""
@@ -268,25 +268,25 @@ class EngineBook:
         else:
             endpoint.state = _described(endpoint.state, info)
             endpoint.due_s = self._clock.monotonic_s() + TRUST_S
-            self._end_silence(endpoint)
+            self._mark_reachable(endpoint)
         finally:
             endpoint.probe = None
-        self._tell(cluster)
+        self._notify(cluster)
 
     def _failed(self, endpoint: _Endpoint, error: str) -> None:
         """Record a failed probe. The outage counts from the start of the probe, not from its timeout."""
         if endpoint.silent_since_s is None:
-            self._fall_silent(endpoint, error, max(endpoint.asked_s, endpoint.heard_s))
+            self._mark_unreachable(endpoint, error, max(endpoint.asked_s, endpoint.heard_s))
         endpoint.failed_probes += 1
-        _give_reason(endpoint, error)
+        _set_error(endpoint, error)
         endpoint.due_s = endpoint.asked_s + PROBE_S
 
-    def _fall_silent(self, endpoint: _Endpoint, error: str, since_s: float) -> None:
+    def _mark_unreachable(self, endpoint: _Endpoint, error: str, since_s: float) -> None:
         endpoint.silent_since_s = since_s
         endpoint.state = replace(endpoint.state, answers=False)
-        _give_reason(endpoint, error)
+        _set_error(endpoint, error)
 
-    def _end_silence(self, endpoint: _Endpoint) -> None:
+    def _mark_reachable(self, endpoint: _Endpoint) -> None:
         endpoint.silent_since_s, endpoint.failed_probes = None, 0
         endpoint.reasons.clear()
         endpoint.state = replace(endpoint.state, answers=True, lost=False, error="")
@@ -304,7 +304,7 @@ class EngineBook:
         for source in loss.lost:
             endpoints[source].state = replace(endpoints[source].state, lost=True)
 
-    def _tell(self, cluster: _Cluster) -> None:
+    def _notify(self, cluster: _Cluster) -> None:
         """Call `changed` if the cluster's state has changed, ignoring error texts."""
         self._judge(cluster)
         seen = _sight(cluster)
@@ -316,7 +316,7 @@ class EngineBook:
         self._changed(cluster.name)
 
 
-def _give_reason(endpoint: _Endpoint, error: str) -> None:
+def _set_error(endpoint: _Endpoint, error: str) -> None:
     """Set the engine's error, and log it if it is new. The first error of an outage may not show the cause."""
     endpoint.state = replace(endpoint.state, error=error)
     if error not in endpoint.reasons and len(endpoint.reasons) < REASONS_MAX:
@@ -327,7 +327,7 @@ def _give_reason(endpoint: _Endpoint, error: str) -> None:
 def _remember(known: dict[str, None], container: str) -> None:
     """Add the container, and evict the oldest above the limit."""
     known[container] = None
-    while len(known) > BEFALLEN_MAX:
+    while len(known) > EVENTS_MAX:
         del known[next(iter(known))]
 
 

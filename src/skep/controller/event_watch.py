@@ -32,14 +32,14 @@ class Hub:
 
     def __init__(self) -> None:
         self.changed = asyncio.Event()
-        self._wake: Callable[[Key], None] = _nobody
+        self._wake: Callable[[Key], None] = _ignore_wake
         self._keys_on: Callable[[str], tuple[Key, ...]] = _no_keys
 
     def attach(self, wake: Callable[[Key], None], keys_on: Callable[[str], tuple[Key, ...]]) -> None:
         self._wake, self._keys_on = wake, keys_on
 
     def detach(self) -> None:
-        self._wake, self._keys_on = _nobody, _no_keys
+        self._wake, self._keys_on = _ignore_wake, _no_keys
 
     def wake(self, key: Key) -> None:
         self._wake(key)
@@ -54,7 +54,7 @@ class Hub:
         self.wake_cluster(cluster)
 
 
-def _nobody(key: Key) -> None:
+def _ignore_wake(key: Key) -> None:
     """Ignore the wake-up."""
 
 
@@ -88,7 +88,7 @@ the container waits for that.
 """
 
 
-async def _deaf(network: str, engine: Engine) -> None:
+async def _ignore_probe(network: str, engine: Engine) -> None:
     """Ignore the probe."""
 
 
@@ -104,7 +104,13 @@ class Watch:
     """Runs one task per event stream. The set of streams is updated only when the hub reports a cluster change."""
 
     def __init__(
-        self, hub: Hub, clusters: ClusterBook, engines: EngineBook, clock: Clock, controller: str, hear: Hear = _deaf
+        self,
+        hub: Hub,
+        clusters: ClusterBook,
+        engines: EngineBook,
+        clock: Clock,
+        controller: str,
+        hear: Hear = _ignore_probe,
     ) -> None:
         self._hear = hear
         self._hub, self._clusters, self._engines, self._clock = hub, clusters, engines, clock
@@ -141,7 +147,7 @@ class Watch:
         async def follow() -> None:
             await (self._engine(stream) if stream.source else self._swarm(stream.cluster))
 
-        await self._for_ever(follow)
+        await self._keep_following(follow)
 
     async def _machines(self, plugin: Watchable, wake_all: Callable[[], None]) -> None:
         async def follow() -> None:
@@ -151,7 +157,7 @@ class Watch:
                 else:
                     wake_all()
 
-        await self._for_ever(follow)
+        await self._keep_following(follow)
 
     async def _swarm(self, cluster: str) -> None:
         """Follow a Swarm. The initial `subscribed` event wakes all its keys, to catch up on missed changes."""
@@ -214,7 +220,7 @@ class Watch:
         known = STATE_LABEL in told and (ours or OWNERS.isdisjoint(told))
         return known and event.type == "container" and event.action.partition(":")[0] in CHANGES
 
-    async def _for_ever(self, follow: Callable[[], Awaitable[None]]) -> None:
+    async def _keep_following(self, follow: Callable[[], Awaitable[None]]) -> None:
         while True:
             try:
                 await follow()

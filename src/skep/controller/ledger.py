@@ -112,7 +112,7 @@ _NONE = Failure("", ActionKind.CREATE, 0, 0.0, "")
 """Placeholder for no failure."""
 
 
-class Books:
+class FailureCounter:
     """Counts failures and successes while a ledger is being settled."""
 
     def __init__(self, sight: Sight, ledger: Ledger, now_s: float, unit: float) -> None:
@@ -139,12 +139,12 @@ class Books:
         elif entry.kind is ActionKind.START:
             # A start counts as failed until the member is healthy, so that a crash loop backs off (W30).
             self._failed(key, start_delay_s, outcome.error)
-        elif outcome.error is None and not (kept := self._kept_otherwise(entry)):
+        elif outcome.error is None and not (kept := self._remaining_drift(entry)):
             self.failures.pop(key, None)
         else:
             self._failed(key, create_delay_s, outcome.error or RejectedError(kept))
 
-    def _kept_otherwise(self, entry: Entry) -> str:
+    def _remaining_drift(self, entry: Entry) -> str:
         """Describe drift that remains right after an update. Repeating the update is futile, so it backs off."""
         member = self.listing.by_id.get(entry.member)
         if entry.kind is not ActionKind.UPDATE or member is None or not self._sight.desired.in_place:
@@ -249,7 +249,7 @@ class Books:
     def closed(self, entries: tuple[Entry, ...]) -> Ledger:
         """Return the updated ledger, with only these entries."""
         desired, observed = self._sight.desired, self._sight.observed
-        ledger = replace(self._ledger, entries=entries, applied=self._given())
+        ledger = replace(self._ledger, entries=entries, applied=self._applied_fingerprint())
         if not is_blind(self._sight):
             ledger = replicas.recorded(desired, observed, replace(ledger, entries=self._ledger.entries))
             ledger, desired = replace(ledger, entries=entries), replicas.remaining(desired, observed, ledger)
@@ -273,7 +273,7 @@ class Books:
         ended_on = placement.ended_on(before.failures, failures, self.listing.by_id)
         return placement.noted(before.setbacks, (*self._refusing, *ended_on), desired.sources, self.now_s)
 
-    def _given(self) -> str:
+    def _applied_fingerprint(self) -> str:
         """Return the fingerprint last applied to the service.
 
         A template that the Swarm runs without rollback or failure counts as applied, even if the response was lost. It
@@ -325,27 +325,27 @@ class Settled:
 
 def settle(ledger: Ledger, sight: Sight, now_s: float, unit: float) -> Settled:
     """Drop finished entries, record failures, and find the entries to resume. `unit` is random in [0, 1)."""
-    books = Books(sight, ledger, now_s, unit)
-    books.listing.active += sum(_is_on_its_way(e, sight, books.listing) for e in ledger.entries)
+    counter = FailureCounter(sight, ledger, now_s, unit)
+    counter.listing.active += sum(_is_on_its_way(e, sight, counter.listing) for e in ledger.entries)
     entries: list[Entry] = []
     resume: list[Entry] = []
     for entry in ledger.entries:
         outcome = sight.outcomes.get(entry.request)
         if outcome is not None:
-            books.remember(entry, outcome)
+            counter.remember(entry, outcome)
         done = outcome is not None and outcome.error is None
         if entry.request in sight.running:
             entries.append(entry)
-        elif _is_open(entry, outcome, sight, books.listing) and not books.gives_up(entry):
+        elif _is_open(entry, outcome, sight, counter.listing) and not counter.gives_up(entry):
             kept = replace(entry, phase=_phase(entry, outcome))
             entries.append(kept)
-            if not done and entry.kind is ActionKind.CREATE and _is_unseen(entry, books.listing):
-                books.listing.active += 1
-            if not done and _is_due(kept, books, sight):
+            if not done and entry.kind is ActionKind.CREATE and _is_unseen(entry, counter.listing):
+                counter.listing.active += 1
+            if not done and _is_due(kept, counter, sight):
                 resume.append(kept)
         elif done and entry.kind is ActionKind.CREATE:
-            books.streak += 1
-    return Settled(books.closed(tuple(entries)), tuple(resume))
+            counter.streak += 1
+    return Settled(counter.closed(tuple(entries)), tuple(resume))
 
 
 def _is_on_its_way(entry: Entry, sight: Sight, listing: Listing) -> bool:
@@ -434,17 +434,17 @@ def _has_a_place(entry: Entry, sight: Sight) -> bool:
     return entry.source in sight.desired.sources and entry.source not in sight.observed.lost
 
 
-def _is_due(entry: Entry, books: Books, sight: Sight) -> bool:
+def _is_due(entry: Entry, counter: FailureCounter, sight: Sight) -> bool:
     desired, is_creation = sight.desired, entry.kind is ActionKind.CREATE
     if is_blind(sight) or (is_creation and desired.hold):
         return False
     if is_creation and desired.role is Role.MANAGER and desired.formed and HEALTH in sight.observed.silent:
         # The manager may have joined and died, which cannot be checked now (N3).
-        return entry.request in books.listing.made
+        return entry.request in counter.listing.made
     if entry.source and entry.source in sight.observed.silent:
         return False
-    failure = books.failures.get((subject(entry, sight.desired), entry.kind))
-    return failure is None or failure.retry_s <= books.now_s
+    failure = counter.failures.get((subject(entry, sight.desired), entry.kind))
+    return failure is None or failure.retry_s <= counter.now_s
 
 
 def forgive(ledger: Ledger) -> Ledger:

@@ -450,7 +450,7 @@ class GroupActuator:
         strays: Sequence[InstanceDescription] = ()
         healths: Sequence[MemberHealth] = [UNKNOWN_HEALTH] * len(listed)
         try:
-            await self._find(group, listed)
+            await self._require_cluster(group, listed)
             strays = await self._strays(group, listed)
             healths = await self._healths(group, listed)
         except (UnavailableError, NotReadyError) as error:
@@ -481,7 +481,7 @@ class GroupActuator:
         if known:
             await self._clusters.learn(group.place.cluster, known)
 
-    async def _find(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
+    async def _require_cluster(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
         """Raise NotReadyError if the machines' Swarm is unavailable, so that they are not mistaken for unjoined."""
         if group.astray and (listed or group.joined):
             raise NotReadyError(group.astray)
@@ -622,13 +622,13 @@ class GroupActuator:
             try:
                 await group.flavor.drain(group.spec.flavor.properties, description, request, advance)
             except NotReadyError:
-                await self._lend_its_vote(member)
+                await self._restart_for_quorum(member)
                 raise
         await advance(Phase.DESTROYED)
         if member.life is not Life.GONE:
             await group.instance.destroy(member.id)
 
-    async def _lend_its_vote(self, member: Member) -> None:
+    async def _restart_for_quorum(self, member: Member) -> None:
         """Restart a manager that stopped during its demotion. The quorum may need its vote to remove it."""
         group = self._group
         stopped = member.life is Life.STOPPED and group.place.role is Role.MANAGER and not group.ends

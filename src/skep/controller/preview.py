@@ -7,7 +7,7 @@ from skep.controller import machine_identity
 from skep.controller.admission import ReadRecord
 from skep.controller.clusters import Topology
 from skep.controller.reconciler import Reconciler, Seen
-from skep.controller.repository import Catalog, is_wanted, next_document
+from skep.controller.repository import Catalog, is_unchanged, next_document
 from skep.controller.revisions import as_begun, as_settled, fields, revision_at
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
@@ -202,7 +202,8 @@ class Preview:
         """One plan for each spec, as if all of them had been accepted."""
         there = {d.key: d for d in await self._catalog.list()}
         wanted = {
-            s.key: _as_if(s, await self._catalog.before(s.key), options, again=self._awaits_apply(s.key)) for s in specs
+            s.key: _document_after(s, await self._catalog.before(s.key), options, again=self._awaits_apply(s.key))
+            for s in specs
         }
         world = tuple({**there, **wanted}.values())
         return tuple([await self._one(wanted[s.key], there.get(s.key), world) for s in specs])
@@ -238,10 +239,10 @@ class Preview:
         )
 
 
-def _as_if(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
+def _document_after(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
     """The document that accepting this spec would make."""
     text, resolve = to_json(spec), options.resolve and isinstance(spec, WorkloadSpec)
-    if before is not None and not (again or resolve) and is_wanted(before, text, options.adopt):
+    if before is not None and not (again or resolve) and is_unchanged(before, text, options.adopt):
         return before
     return next_document(spec.key, text, before, uid="", adopt=options.adopt, resolve=resolve)
 

@@ -42,7 +42,7 @@ from skep.store.documents import SpecDocument
 
 log = structlog.get_logger()
 
-WHO = "skep"
+AUTHOR = "skep"
 """The author of automatic rollbacks and pauses."""
 
 OLDER_SPEC = frozenset({Reason.SURPLUS, Reason.OUTDATED, Reason.SUPERSEDED, Reason.REMOVED})
@@ -108,10 +108,10 @@ class Actions:
         except Exception as caught:
             log.exception("action failed with an unexpected error", key=str(key), request=request)
             error = BugError(f"internal error ({type(caught).__name__}); the log has the details")
-        for books in (self._running, self._made):
-            books.get(key, set()).discard(request)
-            if not books.get(key):
-                books.pop(key, None)
+        for tracked in (self._running, self._made):
+            tracked.get(key, set()).discard(request)
+            if not tracked.get(key):
+                tracked.pop(key, None)
         self._outcomes.setdefault(key, {})[request] = Outcome(request, self._clock.monotonic_s(), error)
         self._wake(key)
 
@@ -119,7 +119,7 @@ class Actions:
 # --- Failed rollouts
 
 
-class FailedRolls:
+class FailedRollouts:
     """Rolls back or pauses a failed rollout (W46, W47).
 
     Either is one compare-and-set write of the spec under the leader's term. A crash before the write leaves the spec
@@ -142,19 +142,19 @@ class FailedRolls:
             return False
         try:
             if desired.limits.failure_action == "rollback" and spec is not None and is_new:
-                await self._go_back(document, spec, failed)
+                await self._roll_back(document, spec, failed)
             else:
-                await self._stand_still(document, record, desired, failed)
+                await self._pause(document, record, desired, failed)
         except ConflictError:
             log.info("rollout failed, but its spec has changed since", key=str(document.key), why=failed)
         return True
 
-    async def _go_back(self, document: SpecDocument, spec: bytes, why: str) -> None:
-        after = await self._catalog.undo(document, spec, Author(WHO, self._clock.wall_s(), why), self._records.term)
-        self._say(after, "RolledBack", why)
+    async def _roll_back(self, document: SpecDocument, spec: bytes, why: str) -> None:
+        after = await self._catalog.undo(document, spec, Author(AUTHOR, self._clock.wall_s(), why), self._records.term)
+        self._announce(after, "RolledBack", why)
 
-    async def _stand_still(self, document: SpecDocument, record: Record, desired: Desired, why: str) -> None:
-        pause = begin(document, record, WHO, self._clock.wall_s(), why, automatic=True)
+    async def _pause(self, document: SpecDocument, record: Record, desired: Desired, why: str) -> None:
+        pause = begin(document, record, AUTHOR, self._clock.wall_s(), why, automatic=True)
         if desired.numbered and (
             as_settled(replace(document, paused=pause)).spec != document.spec or is_another(record)
         ):
@@ -163,10 +163,10 @@ class FailedRolls:
             forgiven = ledgers.forgive(record.ledger)
             await self._records.write(replace(record, ledger=replace(forgiven, streak=record.ledger.streak)))
         await self._catalog.set_paused(document, pause, self._records.term)
-        self._say(document, "Paused", why)
+        self._announce(document, "Paused", why)
 
-    def _say(self, document: SpecDocument, reason: str, why: str) -> None:
-        self._journal.say(document.key, reason, f"generation {document.generation} by {WHO}: {why}")
+    def _announce(self, document: SpecDocument, reason: str, why: str) -> None:
+        self._journal.say(document.key, reason, f"generation {document.generation} by {AUTHOR}: {why}")
         log.info("rollout failed", key=str(document.key), answer=reason, generation=document.generation, why=why)
 
 
@@ -193,7 +193,7 @@ class Seen:
 
 
 @dataclass(frozen=True, slots=True)
-class _Before:
+class _ActionSnapshot:
     """The state of a key's actions when a listing started. Later outcomes belong to the next reconcile."""
 
     at_s: float
@@ -202,7 +202,7 @@ class _Before:
 
 
 @dataclass(frozen=True, slots=True)
-class _Look:
+class _PlanInput:
     """Desired and observed state, ready for planning. `listed` is the observation without health durations."""
 
     desired: Desired
@@ -212,7 +212,7 @@ class _Look:
 
 
 @dataclass(frozen=True, slots=True)
-class _Rest:
+class _LastInputs:
     """The inputs of the last plan. While they are unchanged, an idle key needs no new plan."""
 
     desired: Desired
@@ -239,7 +239,7 @@ class Reconciler:
 
     def __init__(
         self,
-        level: Level,
+        backend: Level,
         catalog: Catalog,
         records: Records,
         journal: Journal,
@@ -247,19 +247,19 @@ class Reconciler:
         clock: Clock,
         rng: random.Random,
     ) -> None:
-        self._level, self._catalog, self._records = level, catalog, records
+        self._backend, self._catalog, self._records = backend, catalog, records
         self._journal, self._actions, self._clock, self._rng = journal, actions, clock, rng
-        self._failed_rolls = FailedRolls(catalog, records, journal, clock)
-        self._sickness = Sickness()
+        self._failed_rollouts = FailedRollouts(catalog, records, journal, clock)
+        self._health_timers = Sickness()
         self._seen: dict[Key, Seen] = {}
-        self._troubles: dict[Key, str] = {}
-        self._rests: dict[Key, _Rest] = {}
+        self._errors: dict[Key, str] = {}
+        self._last_inputs: dict[Key, _LastInputs] = {}
         self._lost_s: dict[str, float] = {}
-        self._drains = Drains(records, self._last_look, clock)
+        self._drains = Drains(records, self._last_observation, clock)
 
     def trouble(self, key: Key) -> str:
         """Return the error of the key's last reconcile, or "" if it succeeded."""
-        return self._troubles.get(key, "")
+        return self._errors.get(key, "")
 
     def seen(self, key: Key) -> Seen | None:
         return self._seen.get(key)
@@ -279,7 +279,7 @@ class Reconciler:
         if {m.id for m in seen.observed.members if m.life is Life.RUNNING} - running - handled:
             self._lost_s[resolved.cluster] = self._clock.monotonic_s()
 
-    def _last_look(self, key: Key) -> tuple[Desired, Observed] | None:
+    def _last_observation(self, key: Key) -> tuple[Desired, Observed] | None:
         seen = self._seen.get(key)
         return (seen.desired, seen.observed) if seen else None
 
@@ -290,60 +290,62 @@ class Reconciler:
     async def reconcile(self, key: Key) -> Turn:
         """Reconcile the key once. Even if this raises SkepError, every started action is in the ledger."""
         try:
-            turn = await self._turn(key)
+            turn = await self._reconcile(key)
         except SkepError as error:
-            self._troubles[key] = str(error)
+            self._errors[key] = str(error)
             if not isinstance(error, StaleTermError):  # the new leader numbers the events now
                 await self._journal.flush()
             raise
-        was_in_trouble = self._troubles.pop(key, None) is not None
-        return replace(turn, rested=turn.rested and not was_in_trouble)
+        had_error = self._errors.pop(key, None) is not None
+        return replace(turn, rested=turn.rested and not had_error)
 
-    async def _turn(self, key: Key) -> Turn:
+    async def _reconcile(self, key: Key) -> Turn:
         """Resolve and observe. Then plan, unless the key is idle, fully deleted, or its rollout has just failed."""
         world = await self._catalog.list()
         document = found(world, key)
         if document is None:
-            return await self._let_go(key)
-        resolved = await self._level.resolve(document, await self._records.read(key), world)
+            return await self._clean_up_freed(key)
+        resolved = await self._backend.resolve(document, await self._records.read(key), world)
         desired, record = resolved.desired, resolved.record
-        before = _Before(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
+        before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
         listed = await resolved.actuator.observe(desired)
-        if self._is_at_rest(resolved, before, listed):
-            self._saw_nothing_new(resolved)
+        if self._is_idle(resolved, before, listed):
+            self._note_unchanged(resolved)
             await self._journal.flush()
             return Turn(resolved.poll_s, rested=True)
         self._note_losses(resolved, listed)
         if record.observed_generation != document.generation:
             record = replace(record, ledger=ledgers.forgive(record.ledger))
-        observed, settled, outcomes = self._looked(desired, listed, record.ledger, before)
+        observed, settled, outcomes = self._settle(desired, listed, record.ledger, before)
         desired = remaining(desired, observed, settled.ledger)
         if document.removed and is_over(observed, settled.ledger):
-            return await self._finish(document, world)
+            return await self._finish_deletion(document, world)
         differs = await self._differs_from_backup(desired, observed, settled.ledger)
         if differs:
-            desired = replace(desired, hold=_newer_than_the_backup(key))
+            desired = replace(desired, hold=_backup_hold(key))
         failed = why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
-        if failed and await self._failed_rolls.answer(document, record, desired, failed):
+        if failed and await self._failed_rollouts.answer(document, record, desired, failed):
             await self._journal.flush()
             return Turn(recheck_after_s=0.0)
         async with self._drains.turn(resolved.share):
             desired = replace(desired, hold_drain=await self._drains.hold(resolved.share))
-            return await self._decided(
-                replace(resolved, record=record), _Look(desired, observed, listed, differs), settled, outcomes
+            return await self._plan_and_act(
+                replace(resolved, record=record), _PlanInput(desired, observed, listed, differs), settled, outcomes
             )
 
-    async def _decided(self, resolved: Resolved, look: _Look, settled: ledgers.Settled, outcomes: set[str]) -> Turn:
+    async def _plan_and_act(
+        self, resolved: Resolved, state: _PlanInput, settled: ledgers.Settled, outcomes: set[str]
+    ) -> Turn:
         """Plan, store the actions in the ledger, and start them."""
-        desired, observed, record, key = look.desired, look.observed, resolved.record, resolved.desired.key
-        plan = self._planned(desired, observed, settled.ledger)
-        if look.differs_from_backup:
+        desired, observed, record, key = state.desired, state.observed, resolved.record, resolved.desired.key
+        plan = self._checked_plan(desired, observed, settled.ledger)
+        if state.differs_from_backup:
             kept = tuple(a for a in plan.actions if a.kind in (ActionKind.START, ActionKind.ADOPT))
             plan = replace(plan, actions=kept, notes=(Note(NoteKind.HELD, detail=desired.hold),))
-        ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._request, self._clock.wall_s())
-        stated = self._stated(record, desired, observed, plan, ledger)
-        await self._records.write(stated)
-        for one in news(record, stated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
+        ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._new_request_id, self._clock.wall_s())
+        updated = self._updated_record(record, desired, observed, plan, ledger)
+        await self._records.write(updated)
+        for one in news(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
             self._journal.say(key, one.reason, one.message)
             log.info("news", key=str(key), reason=one.reason, text=one.message)
         if (settled.resume or begun) and await self._catalog.get(key) is None:
@@ -356,50 +358,50 @@ class Reconciler:
             resolved.actuator,
             resolved.cluster,
             self._clock.monotonic_s(),
-            differs_from_backup=look.differs_from_backup,
+            differs_from_backup=state.differs_from_backup,
         )
-        self._rests[key] = _Rest(resolved.desired, look.listed, stated)
-        _tell_numbers(desired, observed, settled.ledger, plan)
+        self._last_inputs[key] = _LastInputs(resolved.desired, state.listed, updated)
+        _log_counts(desired, observed, settled.ledger, plan)
         self._announce(key, plan)
         for entry in (*settled.resume, *begun):
             self._start(resolved, observed, entry)
         await self._journal.flush()
         return Turn(_sooner(plan.recheck_after_s, resolved.poll_s))
 
-    def _is_at_rest(self, resolved: Resolved, before: _Before, listed: Observed) -> bool:
+    def _is_idle(self, resolved: Resolved, before: _ActionSnapshot, listed: Observed) -> bool:
         """Whether planning can be skipped: nothing is pending, and the inputs of the last plan are unchanged."""
         key = resolved.desired.key
-        seen, rest = self._seen.get(key), self._rests.get(key)
-        if seen is None or rest is None or seen.plan.actions or seen.plan.recheck_after_s is not None:
+        seen, last = self._seen.get(key), self._last_inputs.get(key)
+        if seen is None or last is None or seen.plan.actions or seen.plan.recheck_after_s is not None:
             return False
         if before.running or before.outcomes or resolved.desired.removed:
             return False
-        books = resolved.record.ledger
-        known = (rest.desired, rest.record, rest.listed)
-        return not books.entries and not books.failures and known == (resolved.desired, resolved.record, listed)
+        tracked = resolved.record.ledger
+        known = (last.desired, last.record, last.listed)
+        return not tracked.entries and not tracked.failures and known == (resolved.desired, resolved.record, listed)
 
-    def _saw_nothing_new(self, resolved: Resolved) -> None:
+    def _note_unchanged(self, resolved: Resolved) -> None:
         key, now_s = resolved.desired.key, self._clock.monotonic_s()
-        self._sickness.unchanged(key, now_s)
+        self._health_timers.unchanged(key, now_s)
         seen = self._seen[key]
         rested_s = seen.rested_s + now_s - seen.at_s
         # Reuse an equal actuator. With 10,000 keys, new objects would keep the garbage collector busy.
         actuator = seen.actuator if seen.actuator == resolved.actuator else resolved.actuator
         self._seen[key] = replace(seen, actuator=actuator, cluster=resolved.cluster, at_s=now_s, rested_s=rested_s)
 
-    def _looked(
-        self, desired: Desired, listed: Observed, ledger: Ledger, before: _Before
+    def _settle(
+        self, desired: Desired, listed: Observed, ledger: Ledger, before: _ActionSnapshot
     ) -> tuple[Observed, ledgers.Settled, set[str]]:
         """Return the observation with health durations, the updated ledger, and the requests that are settled."""
         outcomes = before.outcomes
-        observed = self._sickness.timed(desired, listed, before.at_s)
+        observed = self._health_timers.timed(desired, listed, before.at_s)
         sight = Sight(desired, observed, before.at_s, before.running, outcomes)
         ledger = ledgers.advance(ledger, self._actions.phases(desired.key))
         settled = ledgers.settle(ledger, sight, self._clock.monotonic_s(), self._rng.random())
         awaited = {e.request for e in settled.ledger.entries if e.phase is Phase.AWAITED}
         return observed, settled, set(outcomes) - awaited
 
-    async def _let_go(self, key: Key) -> Turn:
+    async def _clean_up_freed(self, key: Key) -> Turn:
         """Clean up a key that was freed or never existed.
 
         Running actions finish first and wake the key again. The record stays until then, in case the spec is reapplied.
@@ -411,9 +413,9 @@ class Reconciler:
         self._drop(key)
         return Turn(over=True)
 
-    async def _finish(self, document: SpecDocument, world: Sequence[SpecDocument]) -> Turn:
+    async def _finish_deletion(self, document: SpecDocument, world: Sequence[SpecDocument]) -> Turn:
         """Complete a deletion. The spec is deleted last, so that a crash in between repeats this step."""
-        await self._level.forgotten(document, world)
+        await self._backend.forgotten(document, world)
         await self._records.erase(document.key)
         if not await self._catalog.forget(document.key, document.generation):
             return Turn(recheck_after_s=0.0)
@@ -424,12 +426,12 @@ class Reconciler:
 
     def _drop(self, key: Key) -> None:
         self._seen.pop(key, None)
-        self._rests.pop(key, None)
-        self._troubles.pop(key, None)
-        self._sickness.forget(key)
+        self._last_inputs.pop(key, None)
+        self._errors.pop(key, None)
+        self._health_timers.forget(key)
         self._records.forget(key)
 
-    def _planned(self, desired: Desired, observed: Observed, ledger: Ledger) -> Plan:
+    def _checked_plan(self, desired: Desired, observed: Observed, ledger: Ledger) -> Plan:
         """Make a plan. Raises BugError if it breaks a safety rule."""
         plan = make_plan(desired, observed, ledger, self._clock.monotonic_s())
         faults = check_plan(plan, desired, observed, ledger)
@@ -444,14 +446,16 @@ class Reconciler:
         """
         if not await self._records.is_restored(desired.key, desired.generation):
             return False
-        plan = self._planned(desired, observed, ledger)
+        plan = self._checked_plan(desired, observed, ledger)
         if any(a.reason in OLDER_SPEC for a in plan.actions):
             return True
         if is_converged(desired, observed, ledger):
             await self._records.confirm(desired.key)
         return False
 
-    def _stated(self, record: Record, desired: Desired, observed: Observed, plan: Plan, ledger: Ledger) -> Record:
+    def _updated_record(
+        self, record: Record, desired: Desired, observed: Observed, plan: Plan, ledger: Ledger
+    ) -> Record:
         """Return the record with new conditions and ledger. A converged generation becomes the settled one."""
         wall_s, now_s = self._clock.wall_s(), self._clock.monotonic_s()
         done = is_converged(desired, observed, ledger) and not plan.actions
@@ -469,16 +473,16 @@ class Reconciler:
             settled_platforms=record.platforms if done else record.settled_platforms,
         )
 
-    def _request(self) -> str:
+    def _new_request_id(self) -> str:
         return f"{self._rng.getrandbits(64):016x}"
 
     def _announce(self, key: Key, plan: Plan) -> None:
         """Record events for the planned actions. Identical actions share one event."""
-        said = Counter((a.kind.value, a.reason.value, explain_action(key.kind, a)) for a in plan.actions)
-        for (kind, reason, text), count in said.items():
-            told = text if count == 1 else f"{count} × {text}"
-            self._journal.say(key, reason, told)
-            log.info("action", key=str(key), kind=kind, reason=reason, text=told)
+        counts = Counter((a.kind.value, a.reason.value, explain_action(key.kind, a)) for a in plan.actions)
+        for (kind, reason, text), count in counts.items():
+            message = text if count == 1 else f"{count} × {text}"
+            self._journal.say(key, reason, message)
+            log.info("action", key=str(key), kind=kind, reason=reason, text=message)
 
     def _start(self, resolved: Resolved, observed: Observed, entry: Entry) -> None:
         """Run a ledger entry in the background. The actuator reports each phase through `advance`."""
@@ -502,7 +506,7 @@ class Reconciler:
         Temporary holds are ignored, since they only delay the plan. Refusals still apply.
         """
         before = await self._records.glance(document.key)
-        resolved = await self._level.resolve(document, before, world)
+        resolved = await self._backend.resolve(document, before, world)
         wanted = replace(resolved.desired, hold=resolved.refusal, hold_removal="", drains_max=0)
         is_new = before.observed_generation != document.generation
         desired, ledger = unhurried(wanted, ledgers.forgive(before.ledger) if is_new else before.ledger)
@@ -512,7 +516,7 @@ class Reconciler:
         return desired, observed, make_plan(desired, observed, ledger, self._clock.monotonic_s())
 
 
-def _tell_numbers(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> None:
+def _log_counts(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> None:
     for event, count in (
         ("creating members", coming(desired, observed, ledger, plan)),
         ("removing members", going(desired, plan)),
@@ -526,7 +530,7 @@ def _sooner(one_s: float | None, other_s: float | None) -> float | None:
     return min(waits) if waits else None
 
 
-def _newer_than_the_backup(key: Key) -> str:
+def _backup_hold(key: Key) -> str:
     return (
         f"the running {key.kind} differs from the restored backup and may be newer. Apply its current file again, or "
         f"revert it to the backup with `skep {key.kind} retry {key.name}`"

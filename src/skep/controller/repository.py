@@ -83,7 +83,7 @@ class Catalog:
         self._store, self._history = store, history
         self._decoded: dict[str, tuple[int, SpecDocument]] = {}
         self._listings: dict[str, tuple[Sequence[Versioned], tuple[SpecDocument, ...]]] = {}
-        self._turns: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
+        self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
 
     async def get(self, key: Key) -> SpecDocument | None:
         stored = await self._store.get(spec_path(key))
@@ -136,22 +136,24 @@ class Catalog:
         An unchanged spec is stored only with `again` or `resolve`. Raises OtherGenerationError unless the key is at
         generation `only`. Calls for one key are serialised, so they do not conflict with each other.
         """
-        turn = self._turns.setdefault(key, asyncio.Lock())
-        async with turn:
+        lock = self._locks.setdefault(key, asyncio.Lock())
+        async with lock:
             if only is not None:
                 require_generation(key, await self.get(key), only)
-            return await self._written(key, spec, author, uid, adopt=adopt, again=again or resolve, resolve=resolve)
+            return await self._write_locked(
+                key, spec, author, uid, adopt=adopt, again=again or resolve, resolve=resolve
+            )
 
-    async def _written(
+    async def _write_locked(
         self, key: Key, spec: bytes, author: Author, uid: str, *, adopt: bool, again: bool, resolve: bool
     ) -> SpecDocument:
         stored = await self._store.get(spec_path(key))
-        before = await self._completed(self._document(stored) if stored else await self._freed(key))
-        if before is not None and stored is not None and not again and is_wanted(before, spec, adopt):
+        before = await self._with_identity(self._document(stored) if stored else await self._freed(key))
+        if before is not None and stored is not None and not again and is_unchanged(before, spec, adopt):
             return before
         document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
         revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why)
-        document = replace(document, history=await self._extended(before, revision))
+        document = replace(document, history=await self._extended_history(before, revision))
         await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0)
         if stored is None and before is not None:
             await self._store.delete(freed_path(key))
@@ -186,7 +188,7 @@ class Catalog:
         stored = await self._store.get(spec_path(key))
         if stored is None:
             raise NotFoundError(f"there is no {key.kind} {key.name}")
-        before = await self._completed(self._document(stored))
+        before = await self._with_identity(self._document(stored))
         if before.removed and not again and not before.fault:
             return before
         if is_unknown(before):
@@ -196,7 +198,7 @@ class Catalog:
             )
         generation = before.generation + 1
         revision = Revision(generation, author.who, author.when_s, before.spec, removed=True, why=author.why)
-        history = await self._extended(before, revision)
+        history = await self._extended_history(before, revision)
         document = replace(before, generation=generation, removed=True, history=history, fault="")
         await self._store.put(spec_path(key), encode(document), version=stored.version)
         return document
@@ -207,7 +209,7 @@ class Catalog:
         Raises ConflictError if the document is no longer `before`, and StaleTermError if `term` has ended.
         """
         revision = Revision(before.generation + 1, author.who, author.when_s, spec, why=author.why, automatic=True)
-        history = await self._extended(before, revision)
+        history = await self._extended_history(before, revision)
         after = replace(before, generation=revision.generation, spec=spec, history=history, resolve=0)
         await self._replace(before, after, term)
         return after
@@ -234,7 +236,7 @@ class Catalog:
         await self._store.delete(spec_path(key), version=stored.version)
         return True
 
-    async def _completed(self, before: D) -> D:
+    async def _with_identity(self, before: D) -> D:
         """Fill in the generation and UID of an unreadable document from its record."""
         if before is None or not before.fault:
             return before
@@ -249,7 +251,7 @@ class Catalog:
         except RefusedError:
             return Followed()
 
-    async def _extended(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
+    async def _extended_history(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
         if before is None:
             return (revision,)
         followed = await self._followed(before.key)
@@ -271,7 +273,7 @@ def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> 
         raise OtherGenerationError(f"{key} is at generation {document.generation}{by}; {asked}, so nothing was changed")
 
 
-def is_wanted(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
+def is_unchanged(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
     """Whether applying `spec` would change nothing. Omitting `adopt` is not a change."""
     return not before.removed and not before.fault and is_same(before.spec, spec) and (before.adopt or not adopt)
 
@@ -312,7 +314,7 @@ The next start fills it with the keys and generations whose specs may be older t
 
 
 @dataclass(slots=True)
-class _Together:
+class _PhaseBatch:
     """Phases stored in one write by the first action that asked. `error` is set if the write failed."""
 
     phases: dict[str, Phase] = field(default_factory=dict)
@@ -334,7 +336,7 @@ class Records:
         self._cache: dict[Key, tuple[Record, int]] = {}
         self._made_in: dict[Key, str] = {}
         self._locks: dict[Key, asyncio.Lock] = {}
-        self._together: dict[Key, _Together] = {}
+        self._batches: dict[Key, _PhaseBatch] = {}
         self._restored: dict[str, int] = {}
 
     async def read(self, key: Key) -> Record:
@@ -448,34 +450,34 @@ class Records:
         Writes even an unchanged phase, since only the store can verify the term. Concurrent calls for one key share a
         write.
         """
-        waiting = self._together.get(key)
+        waiting = self._batches.get(key)
         if waiting is None:
-            await self._write_together(key, request, phase)
+            await self._write_batch(key, request, phase)
             return
         waiting.phases[request] = phase
         await waiting.over.wait()
         if waiting.error is not None:
             raise waiting.error
 
-    async def _write_together(self, key: Key, request: str, phase: Phase) -> None:
+    async def _write_batch(self, key: Key, request: str, phase: Phase) -> None:
         """Yield so that other actions can join the batch, then write it."""
-        together = self._together[key] = _Together({request: phase})
+        batch = self._batches[key] = _PhaseBatch({request: phase})
         try:
             await asyncio.sleep(0)
             async with self._locks.setdefault(key, asyncio.Lock()):
                 record = await self.read(key)
-                del self._together[key]
-                await self._put(replace(record, ledger=ledger.advance(record.ledger, together.phases)))
+                del self._batches[key]
+                await self._put(replace(record, ledger=ledger.advance(record.ledger, batch.phases)))
         except asyncio.CancelledError:
-            together.error = UnavailableError(f"the record of {key} was not written: skep is stopping")
+            batch.error = UnavailableError(f"the record of {key} was not written: skep is stopping")
             raise
         except BaseException as error:
-            together.error = error
+            batch.error = error
             raise
         finally:
-            if self._together.get(key) is together:
-                del self._together[key]
-            together.over.set()
+            if self._batches.get(key) is batch:
+                del self._batches[key]
+            batch.over.set()
 
     async def _put(self, record: Record) -> None:
         version = self._cache[record.key][1]

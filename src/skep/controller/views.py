@@ -50,11 +50,11 @@ def key_view(document: SpecDocument, record: Record, seen: Seen | None, now: Now
         given_up=document.paused is not None and document.paused.automatic,
     )
     if seen is not None:
-        view = _with_sight(view, document, record, seen, now)
+        view = _with_observation(view, document, record, seen, now)
     if document.fault:
         unread = Condition(ConditionType.WAITING, True, "SpecUnreadable", document.fault, now.wall_s)
         return replace(view, converged=False, conditions=(unread,), waiting=(document.fault,))
-    return _in_trouble(view, trouble, now) if trouble else view
+    return _with_error(view, trouble, now) if trouble else view
 
 
 def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
@@ -64,7 +64,7 @@ def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
     return replace(view, unproven_s=max(view.unproven_s, losses[view.cluster]))
 
 
-def _in_trouble(view: KeyView, trouble: str, now: Now) -> KeyView:
+def _with_error(view: KeyView, trouble: str, now: Now) -> KeyView:
     """Mark the view as stale after a failed reconcile. It is not converged until one succeeds (W50)."""
     since_s = now.wall_s - max(0.0, view.observed_age_s)
     failed = Condition(ConditionType.UNREACHABLE, True, "LookFailed", f"the last reconcile failed: {trouble}", since_s)
@@ -76,7 +76,7 @@ def _count(spec: GroupSpec | WorkloadSpec) -> int:
     return spec.count if isinstance(spec, WorkloadSpec) else spec.allocation.count
 
 
-def _with_sight(view: KeyView, document: SpecDocument, record: Record, seen: Seen, now: Now) -> KeyView:
+def _with_observation(view: KeyView, document: SpecDocument, record: Record, seen: Seen, now: Now) -> KeyView:
     desired, members = seen.desired, seen.observed.members
     fresh = record.observed_generation >= document.generation == desired.generation
     converged = fresh and not document.removed and is_converged(desired, seen.observed, record.ledger)

@@ -35,23 +35,23 @@ RESYNC_JITTER = 0.1
 """The resync interval varies by ±10 % (W6)."""
 
 
-REPEATS_A_SECOND, REPEATS_AT_ONCE = 10.0, 100
+RETRIES_PER_S, RETRY_BURST = 10.0, 100
 """Retry limit shared by all keys of a kind, so that an outage causes no retry storm (W3)."""
 
 
-class Bucket:
+class RetryLimiter:
     """A token bucket that limits the rate of retries."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._free_s = -math.inf
+        self._full_at_s = -math.inf
         """The time at which the bucket is full again."""
 
     def delay_s(self) -> float:
         """Reserve one retry and return how long it must wait."""
         now_s = self._clock.monotonic_s()
-        self._free_s = max(self._free_s, now_s) + 1 / REPEATS_A_SECOND
-        return max(0.0, self._free_s - now_s - REPEATS_AT_ONCE / REPEATS_A_SECOND)
+        self._full_at_s = max(self._full_at_s, now_s) + 1 / RETRIES_PER_S
+        return max(0.0, self._full_at_s - now_s - RETRY_BURST / RETRIES_PER_S)
 
 
 class Turnstile:
@@ -102,11 +102,11 @@ class Controller:
         clock: Clock,
         rng: random.Random,
         resync_s: float,
-        board: Board,
+        view_cache: Board,
     ) -> None:
         self._kind, self._reconciler, self._catalog = kind, reconciler, catalog
         self._clock, self._rng, self._resync_s = clock, rng, resync_s
-        self._repeats, self._turnstile, self._board = Bucket(clock), Turnstile(), board
+        self._retries, self._turnstile, self._view_cache = RetryLimiter(clock), Turnstile(), view_cache
         self._workers: dict[Key, _Worker] = {}
         self._group: asyncio.TaskGroup | None = None
 
@@ -149,7 +149,7 @@ class Controller:
             woken.clear()
             began_s = self._clock.monotonic_s()
             turn, errors = await self._reconcile(key, errors)
-            self._show(key, turn)
+            self._update_view(key, turn)
             if turn.over and not woken.is_set():
                 del self._workers[key]
                 return
@@ -160,13 +160,13 @@ class Controller:
             else:
                 await self._wait(woken, turn.recheck_after_s)
 
-    def _show(self, key: Key, turn: Turn) -> None:
+    def _update_view(self, key: Key, turn: Turn) -> None:
         if turn.over:
-            self._board.gone(key)
+            self._view_cache.gone(key)
         elif turn.rested:
-            self._board.looked(key, self._clock.monotonic_s())
+            self._view_cache.looked(key, self._clock.monotonic_s())
         else:
-            self._board.changed(key)
+            self._view_cache.changed(key)
 
     async def _reconcile(self, key: Key, errors: int) -> tuple[Turn, int]:
         """Reconcile once. Returns the result and the number of consecutive errors, which sets the back-off."""
@@ -181,7 +181,7 @@ class Controller:
         except Exception:
             log.exception("reconcile failed with an unexpected error", key=str(key))
         delay_s = min(ERROR_BASE_S * 2.0**errors, ERROR_CAP_S)
-        return Turn(max(delay_s, self._repeats.delay_s())), min(errors + 1, 30)
+        return Turn(max(delay_s, self._retries.delay_s())), min(errors + 1, 30)
 
     async def _wait(self, woken: asyncio.Event, seconds: float) -> None:
         """Wait for a wake-up, at most `seconds`."""

@@ -36,7 +36,7 @@ class Workloads:
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         if await self._begins_elsewhere(document, record):
-            left = await self._left_behind(document, record, world)
+            left = await self._resolve_predecessor(document, record, world)
             if left is not None:
                 return left
             record = Record(record.key, record.observed_generation, record.conditions)
@@ -52,7 +52,7 @@ class Workloads:
             _changed(ClusterKind(record.made_on), await self._book.sight(record.made_in))
         )
 
-    async def _left_behind(
+    async def _resolve_predecessor(
         self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]
     ) -> Resolved | None:
         """Resolve the deletion of the predecessor's members. Returns None once they are gone."""
@@ -65,7 +65,7 @@ class Workloads:
             return None
         if _can_be_removed(seen) or (record.ledger.entries and EVERYTHING not in seen.silent):
             return resolved
-        unknown = Observed(silent=frozenset({EVERYTHING}), why=_first_of_all(document, record, seen))
+        unknown = Observed(silent=frozenset({EVERYTHING}), why=_waiting_for_predecessor(document, record, seen))
         return replace(resolved, actuator=NowhereActuator(unknown))
 
     async def _in_place(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
@@ -158,7 +158,7 @@ def _can_be_removed(seen: Observed) -> bool:
     return any(m.life is not Life.UNKNOWN and m.source not in seen.lost for m in seen.members)
 
 
-def _first_of_all(document: SpecDocument, record: Record, seen: Observed) -> str:
+def _waiting_for_predecessor(document: SpecDocument, record: Record, seen: Observed) -> str:
     """Explain that the workload waits for its predecessor's unreachable members."""
     silent = ", ".join(sorted((seen.silent | seen.unlisted | seen.lost) - {EVERYTHING}))
     why = seen.why or f"cannot reach {silent or 'its managers'}"
