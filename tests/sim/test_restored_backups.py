@@ -107,7 +107,7 @@ def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool) -> None:
         async with sim.running() as core:
             await sim.clock.sleep(1000)
             [web] = [view for view in await sim.views() if view.name == "web"]
-            assert "with skep workload retry web" in " ".join(web.waiting)
+            assert "with `skep workload retry web`" in " ".join(web.waiting)
             if is_confirmed:
                 await core.retry(Key.parse("workload/web"), "sim")
                 await sim.clock.sleep(30)
