@@ -214,10 +214,10 @@ def test_whatever_changes_a_spec_tells_what_became_other(shell: Shell, web: str)
 
 
 def test_who_paused_it_and_what_to_do_is_told(shell: Shell, front: FrontDouble) -> None:
-    waiting = Condition(ConditionType.PROGRESSING, False, "Paused", "the roll-out is paused: by ann: to look", 1.0)
+    waiting = Condition(ConditionType.PROGRESSING, False, "Paused", "the rollout is paused: by ann: to look", 1.0)
     _show(front, replace(WORKLOAD, paused="by ann: to look", conditions=(waiting,)))
     lines = shell.skep("workload", "describe", "web").out.splitlines()
-    assert "State:      Paused: the roll-out is paused: by ann: to look" in lines
+    assert "State:      Paused: the rollout is paused: by ann: to look" in lines
     assert "Paused:     by ann: to look" in lines
     assert "To do:      Continue with `skep workload resume web`, or undo with `skep workload rollback web`." in lines
 

@@ -45,16 +45,16 @@ TAKEN = replace(
     BUSY, conditions=(Condition(ConditionType.NAME_CONFLICT, True, "FailedCreate", "NameConflict: a service web"),)
 )
 LOOPING = replace(
-    BUSY, conditions=(Condition(ConditionType.CRASH_LOOPING, True, "CrashLooping", "2: it ends again and again"),)
+    BUSY, conditions=(Condition(ConditionType.CRASH_LOOPING, True, "CrashLooping", "2: container keeps exiting"),)
 )
 NOWHERE = replace(
-    BUSY, conditions=(Condition(ConditionType.UNPLACEABLE, True, "Unplaceable", "there is nowhere to make it"),)
+    BUSY, conditions=(Condition(ConditionType.UNPLACEABLE, True, "Unplaceable", "cannot place a replica"),)
 )
 ROLLED_BACK = replace(BUSY, conditions=(PAUSED,))
 STANDING = replace(
     BUSY,
     paused="by ann",
-    conditions=(Condition(ConditionType.PROGRESSING, False, "Paused", "the roll-out is paused: by ann"),),
+    conditions=(Condition(ConditionType.PROGRESSING, False, "Paused", "the rollout is paused: by ann"),),
 )
 
 
@@ -136,7 +136,7 @@ def test_a_look_from_before_the_wait_does_not_end_it() -> None:
     assert judge(Goal("workload/web", 4), view, waited_s=1.2).done
 
 
-WAITING = Condition(ConditionType.PROGRESSING, False, "Paused", "the roll-out is paused: by ann")
+WAITING = Condition(ConditionType.PROGRESSING, False, "Paused", "the rollout is paused: by ann")
 COUNTED = replace(DONE, converged=False, paused="by ann", outdated=3, doing=(), conditions=(WAITING,))
 
 
@@ -163,7 +163,7 @@ def test_a_scale_that_waits_ends_with_the_count_and_says_what_is_paused(shell: S
     front.shown = {Key.parse(COUNTED.key): replace(COUNTED, generation=3)}
     front.script.extend([(replace(COUNTED, ready=1),), (COUNTED,)])
     result = shell.skep("workload", "scale", "web", "3", "--wait")
-    assert (result.code, "3/3 Paused: the roll-out is paused: by ann" in result.err) == (0, True)
+    assert (result.code, "3/3 Paused: the rollout is paused: by ann" in result.err) == (0, True)
 
 
 def test_it_stays_until_all_was_as_wanted_for_long_enough_and_says_so(
@@ -189,7 +189,7 @@ def test_what_was_gone_back_to_is_as_wanted_and_says_what_was_not(shell: Shell, 
 
 
 @pytest.mark.parametrize(
-    ("view", "detail"), [(LOOPING, "2: it ends again and again"), (NOWHERE, "there is nowhere to make it")]
+    ("view", "detail"), [(LOOPING, "2: container keeps exiting"), (NOWHERE, "cannot place a replica")]
 )
 def test_a_state_is_not_followed_by_its_own_name(view: KeyView, detail: str) -> None:
     assert judge(Goal("workload/web", 4), as_json(view)).detail == detail
@@ -212,7 +212,7 @@ def test_it_ends_0_once_all_is_as_wanted_and_shows_each_change_once(shell: Shell
     ("view", "words"),
     [
         (REFUSED, "workload/web failed: 1/3 Refused: RollRefused: surge with LogicalIDs"),
-        (STANDING, "workload/web failed: 1/3 Paused: the roll-out is paused: by ann"),
+        (STANDING, "workload/web failed: 1/3 Paused: the rollout is paused: by ann"),
         (ROLLED_BACK, "workload/web (1/3 ready): the cluster rolled the update back [RevisionFailed]"),
         (UNDONE, "workload/web failed: 3/3 RolledBack: generation 4 failed: 1 of 3 failed"),
     ],
