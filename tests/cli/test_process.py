@@ -33,7 +33,7 @@ finally:
     sys.stderr.write(" ".join(sorted(set(sys.modules) - before)))
 """
 OWN = ("client", "commands", "main", "output", "tables")
-ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.blocking_http", "skep.cli"}
+ALWAYS = {"__future__", "_json", "_socket", "gc", "skep", "skep.blocking_http", "skep.cli"}
 ALWAYS |= {"skep.discovery", "skep.durations", *(f"skep.cli.{name}" for name in OWN)}
 """Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import os
 import sys
@@ -28,7 +29,10 @@ def main(arguments: Sequence[str] | None = None) -> None:
     _replace_closed_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")  # escape unencodable characters, as stderr does
-    sys.exit(_run(sys.argv[1:] if arguments is None else list(arguments)))
+    code = _run(sys.argv[1:] if arguments is None else list(arguments))
+    if arguments is None:
+        gc.freeze()  # the process ends now: skip the final garbage collections, a tenth of a command's time
+    sys.exit(code)
 
 
 def _replace_closed_streams() -> None:
