@@ -1,7 +1,7 @@
-"""Parameters and results of InfraKit's methods (infrakit-compat.md 2.3, 2.4), as clients and servers need them.
+"""Encodes and decodes the parameters and results of InfraKit's methods (infrakit-compat.md 2.3, 2.4).
 
-What later generations add to parameters (`Type`, `Name`, `Context`, `Index`, `Properties` as a bool) is passed over,
-and what they leave out of results is the zero value (2.6).
+Parameters added by later InfraKit versions (`Type`, `Name`, `Context`, `Index`, `Properties` as a bool) are ignored,
+and missing fields get their zero value (2.6). All `read_*` functions raise GoDecodeError for a wrong type.
 """
 
 from collections.abc import Mapping, Sequence
@@ -44,18 +44,18 @@ from skep.specs.go_json import (
 )
 
 OK = RawJson(b'{"OK":true}')
-"""The result of most acts."""
+"""The result of most methods that change something."""
 
 NOTHING = RawJson(b"{}")
 """Parameters of handshakes and of `Group.InspectGroups`."""
 
 
-# --- handshakes --------------------------------------------------------------------------------------------------
+# --- Handshakes
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Interface:
-    """What a plugin is: `Instance` `0.1.0`."""
+    """An interface that a plugin implements, such as `Instance` `0.1.0`."""
 
     name: str
     version: str
@@ -65,14 +65,14 @@ class Interface:
 
 
 def implements_result(interfaces: Sequence[Interface]) -> RawJson:
-    """Of `Plugin.Implements` and `Handshake.Implements`: `{"APIs":[{"Name":…,"Version":…}]}`."""
+    """The result of both `Implements` methods: `{"APIs":[{"Name":…,"Version":…}]}`."""
     return object_of(
         APIs=list_of([object_of(Name=string(one.name), Version=string(one.version)) for one in interfaces])
     )
 
 
 def read_implements(result: RawJson) -> tuple[Interface, ...]:
-    """GoDecodeError, as from all that read, for another shape."""
+    """The interfaces that the plugin implements."""
     apis = items(fields(result, ("APIs",)).get("APIs"), "ImplementsResponse.APIs", "[]spi.InterfaceSpec")
     return tuple(_interface(fields(one, ("Name", "Version"))) for one in apis)
 
@@ -82,7 +82,7 @@ def _interface(found: Mapping[str, RawJson]) -> Interface:
 
 
 def hello_result(interfaces: Sequence[Interface]) -> RawJson:
-    """Of `Handshake.Hello`, master's: one object without a name for each interface."""
+    """The result of `Handshake.Hello` (InfraKit master): one unnamed object per interface."""
     unnamed = RawJson(b'[{"Name":".","ProxyFor":""}]')
     objects = b",".join(string(str(one)) + b":" + unnamed for one in interfaces)
     return object_of(Objects=b"{" + objects + b"}")
@@ -106,11 +106,11 @@ def _object_names(raw: RawJson) -> tuple[str, ...]:
 
 
 def types_result(interfaces: Sequence[Interface]) -> RawJson:
-    """Of `Handshake.Types`, v0.5's: interfaces without sub-types."""
+    """The result of `Handshake.Types` (v0.5): interfaces without sub-types."""
     return object_of(Types=b"{" + b",".join(string(str(one)) + b":[]" for one in interfaces) + b"}")
 
 
-# --- one ID, one text -------------------------------------------------------------------------------------------
+# --- IDs
 
 
 def id_object(id: str) -> RawJson:
@@ -119,40 +119,40 @@ def id_object(id: str) -> RawJson:
 
 
 def read_id(raw: RawJson) -> str:
-    """Empty where it is null or missing."""
+    """The ID; empty if null or missing."""
     return text(fields(raw, ("ID",)).get("ID"), "FreeGroupRequest.ID")
 
 
 def read_provisioned(result: RawJson) -> str | None:
-    """The ID of the machine; None where the plugin gave none."""
+    """The machine's ID, if the plugin returned one."""
     return optional_text(fields(result, ("ID",)).get("ID"), "ProvisionResponse.ID")
 
 
-# --- Instance ---------------------------------------------------------------------------------------------------
+# --- Instance
 
 
 def instance_validate_params(properties: RawJson) -> RawJson:
-    """Of `Instance.Validate`."""
+    """Parameters of `Instance.Validate`."""
     return object_of(Properties=written(properties))
 
 
 def read_properties(params: RawJson) -> RawJson:
-    """Null where there are none."""
+    """The properties; null if missing."""
     return fields(params, ("Properties",)).get("Properties", NULL)
 
 
 def provision_params(spec: InstanceSpec) -> RawJson:
-    """Of `Instance.Provision`. It may hold a join token."""
+    """Parameters of `Instance.Provision`. It may hold a join token."""
     return object_of(Spec=instance_spec_to_wire(spec))
 
 
 def read_provision(params: RawJson) -> InstanceSpec:
-    """An empty spec where there is none."""
+    """The spec; empty if missing."""
     return instance_spec_from_wire(fields(params, ("Spec",)).get("Spec", NULL), "ProvisionRequest.Spec")
 
 
 def instance_destroy_params(instance: str) -> RawJson:
-    """Of `Instance.Destroy`."""
+    """Parameters of `Instance.Destroy`."""
     return object_of(Instance=string(instance))
 
 
@@ -162,49 +162,49 @@ def read_instance_destroy(params: RawJson) -> str:
 
 
 def describe_instances_params(tags: Mapping[str, str]) -> RawJson:
-    """Of `Instance.DescribeInstances`; no tags are null."""
+    """Parameters of `Instance.DescribeInstances`. Empty tags are sent as null."""
     return object_of(Tags=string_map(tags))
 
 
 def read_describe_instances(params: RawJson) -> dict[str, str]:
-    """Empty for all machines."""
+    """The tags to match; empty matches all machines."""
     return text_map(fields(params, ("Tags",)).get("Tags"), "DescribeInstancesRequest.Tags")
 
 
 def descriptions_result(descriptions: Sequence[InstanceDescription]) -> RawJson:
-    """Of `Instance.DescribeInstances`."""
+    """The result of `Instance.DescribeInstances`."""
     return object_of(Descriptions=descriptions_to_wire(descriptions))
 
 
 def read_descriptions(result: RawJson) -> tuple[InstanceDescription, ...]:
-    """None for null."""
+    """The machines; empty for null."""
     return descriptions_from_wire(fields(result, ("Descriptions",)).get("Descriptions"))
 
 
-# --- Flavor -----------------------------------------------------------------------------------------------------
+# --- Flavor
 
 
 def flavor_validate_params(properties: RawJson, allocation: Allocation) -> RawJson:
-    """Of `Flavor.Validate`."""
+    """Parameters of `Flavor.Validate`."""
     return object_of(Properties=written(properties), Allocation=allocation_to_wire(allocation))
 
 
 def read_flavor_validate(params: RawJson) -> tuple[RawJson, Allocation]:
-    """Null properties where there are none."""
+    """The properties (null if missing) and the allocation."""
     found = fields(params, ("Properties", "Allocation"))
     allocation = allocation_from_wire(found.get("Allocation", NULL), "ValidateRequest.Allocation")
     return found.get("Properties", NULL), allocation
 
 
 def prepare_params(properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> RawJson:
-    """Of `Flavor.Prepare`."""
+    """Parameters of `Flavor.Prepare`."""
     return object_of(
         Properties=written(properties), Spec=instance_spec_to_wire(spec), Allocation=allocation_to_wire(allocation)
     )
 
 
 def read_prepare(params: RawJson) -> tuple[RawJson, InstanceSpec, Allocation]:
-    """As `prepare_params` takes them."""
+    """The inverse of `prepare_params`."""
     found = fields(params, ("Properties", "Spec", "Allocation"))
     spec = instance_spec_from_wire(found.get("Spec", NULL), "PrepareRequest.Spec")
     allocation = allocation_from_wire(found.get("Allocation", NULL), "PrepareRequest.Allocation")
@@ -212,83 +212,83 @@ def read_prepare(params: RawJson) -> tuple[RawJson, InstanceSpec, Allocation]:
 
 
 def spec_result(spec: InstanceSpec) -> RawJson:
-    """Of `Flavor.Prepare`: the whole spec, which replaces the one that was sent."""
+    """The result of `Flavor.Prepare`: the whole spec, which replaces the one that was sent."""
     return object_of(Spec=instance_spec_to_wire(spec))
 
 
 def read_spec(result: RawJson) -> InstanceSpec:
-    """An empty spec where there is none."""
+    """The prepared spec; empty if missing."""
     return instance_spec_from_wire(fields(result, ("Spec",)).get("Spec", NULL), "PrepareResponse.Spec")
 
 
 def member_params(properties: RawJson, instance: InstanceDescription) -> RawJson:
-    """Of `Flavor.Healthy` and `Flavor.Drain`."""
+    """Parameters of `Flavor.Healthy` and `Flavor.Drain`."""
     return object_of(Properties=written(properties), Instance=description_to_wire(instance))
 
 
 def read_member(params: RawJson) -> tuple[RawJson, InstanceDescription]:
-    """As `member_params` takes them."""
+    """The inverse of `member_params`."""
     found = fields(params, ("Properties", "Instance"))
     instance = description_from_wire(found.get("Instance", NULL), "HealthyRequest.Instance")
     return found.get("Properties", NULL), instance
 
 
 def health_result(health: Health) -> RawJson:
-    """Of `Flavor.Healthy`."""
+    """The result of `Flavor.Healthy`."""
     return object_of(Health=health_to_wire(health))
 
 
 def read_health(result: RawJson) -> Health:
-    """Unknown where it is missing."""
+    """The health; unknown if missing."""
     return health_from_wire(fields(result, ("Health",)).get("Health"))
 
 
-# --- Group ------------------------------------------------------------------------------------------------------
+# --- Group
 
 
 def commit_params(group: CommittedGroup, *, pretend: bool) -> RawJson:
-    """Of `Group.CommitGroup`."""
+    """Parameters of `Group.CommitGroup`."""
     return object_of(Spec=group_to_wire(group), Pretend=boolean(pretend))
 
 
 def read_commit(params: RawJson) -> tuple[CommittedGroup, bool]:
-    """The group, and whether it is only pretended."""
+    """The group, and whether this is a dry run."""
     found = fields(params, ("Spec", "Pretend"))
     group = group_from_wire(found.get("Spec", NULL), "CommitGroupRequest.Spec")
     return group, truth(found.get("Pretend"), "CommitGroupRequest.Pretend")
 
 
 def details_result(details: str) -> RawJson:
-    """Of `Group.CommitGroup`."""
+    """The result of `Group.CommitGroup`."""
     return object_of(Details=string(details))
 
 
 def read_details(result: RawJson) -> str:
-    """Empty where there are none."""
+    """The commit's summary; empty if missing."""
     return text(fields(result, ("Details",)).get("Details"), "CommitGroupResponse.Details")
 
 
 def group_description_result(description: GroupDescription) -> RawJson:
-    """Of `Group.DescribeGroup`."""
+    """The result of `Group.DescribeGroup`."""
     return object_of(Description=group_description_to_wire(description))
 
 
 def read_group_description(result: RawJson) -> GroupDescription:
-    """An empty one where there is none."""
+    """The group's description; empty if missing."""
     return group_description_from_wire(fields(result, ("Description",)).get("Description", NULL))
 
 
 def groups_result(groups: Sequence[CommittedGroup]) -> RawJson:
-    """Of `Group.InspectGroups`; null for none."""
+    """The result of `Group.InspectGroups`. An empty list is sent as null."""
     return object_of(Groups=list_of([group_to_wire(one) for one in groups]) if groups else NULL)
 
 
 def read_groups(result: RawJson) -> tuple[CommittedGroup, ...]:
-    """None for null."""
+    """The groups; empty for null."""
     groups = items(fields(result, ("Groups",)).get("Groups"), "InspectGroupsResponse.Groups", "[]group.Spec")
     return tuple(group_from_wire(one) for one in groups)
 
 
 def read_nothing(params: RawJson) -> None:
-    """Whatever is in the object; GoTypeError for what is none."""
+    """Checks that the parameters are an object, and ignores its fields."""
     fields(params, ())

@@ -1,4 +1,7 @@
-"""JSON-RPC envelope and objects."""
+"""Encodes and decodes InfraKit's objects and JSON-RPC messages (infrakit-compat.md 2.1, 2.2, 2.4).
+
+Encoders write every field. Decoders follow Go's rules and raise GoTypeError, in which `place` names the object.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -29,13 +32,13 @@ from skep.specs.go_json import (
     written,
 )
 
-# --- InfraKit's objects on the wire (infrakit-compat.md 2.4): every field is written, and read as Go reads.
+# --- Objects
 
 _HEALTHS = (Health.UNKNOWN, Health.HEALTHY, Health.UNHEALTHY)
 
 
 def instance_spec_to_wire(spec: InstanceSpec) -> RawJson:
-    """`{"Properties":…,"Tags":…,"Init":…,"LogicalID":…,"Attachments":…}`; no tags and no attachments are null."""
+    """`{"Properties":…,"Tags":…,"Init":…,"LogicalID":…,"Attachments":…}`. Empty tags and attachments are null."""
     attachments = [object_of(ID=string(one.id), Type=string(one.type)) for one in spec.attachments]
     return object_of(
         Properties=written(spec.properties),
@@ -47,7 +50,7 @@ def instance_spec_to_wire(spec: InstanceSpec) -> RawJson:
 
 
 def instance_spec_from_wire(raw: RawJson, place: str = "Spec") -> InstanceSpec:
-    """GoTypeError, as from all that follow, where a field has another type; `place` is how it calls the object."""
+    """Decodes an instance spec."""
     found = fields(raw, ("Properties", "Tags", "Init", "LogicalID", "Attachments"), place)
     attachments = items(found.get("Attachments"), f"{place}.Attachments", "[]instance.Attachment")
     return InstanceSpec(
@@ -65,14 +68,14 @@ def _attachment(raw: RawJson, place: str) -> Attachment:
 
 
 def description_to_wire(description: InstanceDescription) -> RawJson:
-    """`{"ID":…,"LogicalID":…,"Tags":…}`. How the machine lives is not told: InfraKit has no word for it."""
+    """`{"ID":…,"LogicalID":…,"Tags":…}`. InfraKit has no field for the machine's state."""
     return object_of(
         ID=string(description.id), LogicalID=string(description.logical_id), Tags=string_map(description.tags)
     )
 
 
 def description_from_wire(raw: RawJson, place: str = "Description") -> InstanceDescription:
-    """A machine that runs, as far as InfraKit's plugins tell."""
+    """Decodes a machine, which is assumed to be running."""
     found = fields(raw, ("ID", "LogicalID", "Tags"), place)
     return InstanceDescription(
         text(found.get("ID"), f"{place}.ID"),
@@ -82,24 +85,24 @@ def description_from_wire(raw: RawJson, place: str = "Description") -> InstanceD
 
 
 def descriptions_to_wire(descriptions: Sequence[InstanceDescription]) -> RawJson:
-    """`[]` where there are none."""
+    """A list, never null."""
     return list_of([description_to_wire(one) for one in descriptions])
 
 
 def descriptions_from_wire(raw: RawJson | None, place: str = "Descriptions") -> tuple[InstanceDescription, ...]:
-    """None for null."""
+    """Decodes a list of machines; empty for null."""
     return tuple(description_from_wire(one, place) for one in items(raw, place, "[]instance.Description"))
 
 
 def allocation_to_wire(allocation: Allocation) -> RawJson:
-    """`{"Size":…,"LogicalIDs":…}`; no logical IDs are null, and with some the size is 0."""
+    """`{"Size":…,"LogicalIDs":…}`. With logical IDs the size is 0; without them `LogicalIDs` is null."""
     names = allocation.logical_ids
     size = 0 if names else allocation.size
     return object_of(Size=str(size).encode(), LogicalIDs=list_of([string(name) for name in names]) if names else NULL)
 
 
 def allocation_from_wire(raw: RawJson, place: str = "Allocation") -> Allocation:
-    """Both fields as sent; who takes it says whether both may be set."""
+    """Both fields as sent. The caller checks whether both may be set."""
     found = fields(raw, ("Size", "LogicalIDs"), place)
     return Allocation(
         unsigned(found.get("Size"), f"{place}.Size"), texts(found.get("LogicalIDs"), f"{place}.LogicalIDs")
@@ -112,20 +115,20 @@ def group_to_wire(group: CommittedGroup) -> RawJson:
 
 
 def group_from_wire(raw: RawJson, place: str = "Spec") -> CommittedGroup:
-    """Null properties are those that were not sent."""
+    """Decodes a group. Missing properties become null."""
     found = fields(raw, ("ID", "Properties"), place)
     return CommittedGroup(text(found.get("ID"), f"{place}.ID"), found.get("Properties", NULL))
 
 
 def group_description_to_wire(description: GroupDescription) -> RawJson:
-    """`{"Instances":[…],"Converged":…}`, and `"Error":"…"` where there is one, which InfraKit's programs pass over."""
+    """`{"Instances":[…],"Converged":…}`, plus an optional `"Error"`, which InfraKit's programs ignore."""
     error = {"Error": string(description.error)} if description.error else {}
     instances = descriptions_to_wire(description.instances)
     return object_of(Instances=instances, Converged=boolean(description.converged), **error)
 
 
 def group_description_from_wire(raw: RawJson, place: str = "Description") -> GroupDescription:
-    """No instances for null."""
+    """Decodes a group description. Null instances become empty."""
     found = fields(raw, ("Instances", "Converged", "Error"), place)
     return GroupDescription(
         descriptions_from_wire(found.get("Instances"), f"{place}.Instances"),
@@ -140,33 +143,31 @@ def health_to_wire(health: Health) -> RawJson:
 
 
 def health_from_wire(raw: RawJson | None) -> Health:
-    """Unknown for numbers that have no meaning."""
+    """Decodes a health. Numbers above 2 mean unknown."""
     number = unsigned(raw, "HealthyResponse.Health")
     return _HEALTHS[number] if number < len(_HEALTHS) else Health.UNKNOWN
 
 
-# --- JSON-RPC 2.0 as InfraKit speaks it: one call and one answer in a body each (infrakit-compat.md 2.1 and 2.2).
+# --- JSON-RPC 2.0, without batches
 
 SERVER_ERROR = -32000
-"""Whatever the plugin says, and methods that are not there."""
+"""Plugin errors and unknown methods."""
 
 INVALID_REQUEST = -32600
-"""Another JSON-RPC than 2.0, and parameters of the wrong type."""
+"""A JSON-RPC version other than 2.0, or parameters of the wrong type."""
 
 PARSE_ERROR = -32700
-"""A body whose parts have the wrong type."""
+"""A field of the envelope has the wrong type."""
 
 MESSAGE_MAX = 16_000
-"""Characters of an error: programs that a plugin runs are quoted in it."""
-
-NOTHING = RawJson(b"{}")
+"""Maximum characters of an error, which may quote the output of a subprocess."""
 
 _NAMES = ("jsonrpc", "method", "params", "id")
 
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """A call. `id` is the JSON as it was sent, for no number of it may change; None asks for no answer."""
+    """A call. `id` stays raw JSON, so that numbers are echoed exactly. None means that no response is wanted."""
 
     id: bytes | None
     service_method: str
@@ -175,13 +176,13 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """The answer to a body that is no call; empty where nobody can be answered."""
+    """The response to an invalid request; empty if the request has no ID."""
 
     body: bytes
 
 
 class RpcError(Exception):
-    """The other side's error."""
+    """An error returned by the peer."""
 
     def __init__(self, code: int, message: str) -> None:
         self.code, self.message = code, message
@@ -189,7 +190,7 @@ class RpcError(Exception):
 
 
 def decode_request(body: bytes) -> Request | Refusal:
-    """What a body asks for. No JSON, a list of calls, and whatever is wrong in a call without ID: an empty refusal."""
+    """Decodes a request. Invalid JSON, a batch, or an invalid call without an ID gives an empty Refusal."""
     try:
         found = fields(first_value(body), _NAMES)
     except GoDecodeError:
@@ -217,12 +218,12 @@ def _refusal(id: bytes | None, code: int, message: str, data: RawJson) -> Refusa
 
 
 def result(id: bytes, value: RawJson) -> bytes:
-    """The answer to a call that succeeded; `value` as it shall be sent."""
+    """A success response. `value` is sent unchanged."""
     return b'{"jsonrpc":"2.0","result":' + value + b',"id":' + id + b"}\n"
 
 
 def error(id: bytes, code: int, message: str, data: RawJson = NULL) -> bytes:
-    """The answer to a call that failed."""
+    """An error response."""
     told = object_of(code=str(code).encode(), message=string(message), data=data)
     return b'{"jsonrpc":"2.0","error":' + told + b',"id":' + id + b"}\n"
 
@@ -233,18 +234,18 @@ def encode_request(service_method: str, params: RawJson, id: int) -> bytes:
 
 
 def decode_answer(body: bytes) -> RawJson:
-    """The result. RpcError where the other side told an error, or null; GoDecodeError for what is no answer."""
+    """The result. Raises RpcError for an error or a null result, and GoDecodeError for an invalid response."""
     found = fields(first_value(body), ("result", "error"))
     told = found.get("error", NULL)
     if told != NULL:
-        raise _told(told)
+        raise _rpc_error(told)
     if found.get("result", NULL) == NULL:
         raise RpcError(SERVER_ERROR, "result is null")
     return found["result"]
 
 
-def _told(error: RawJson) -> RpcError:
-    """What is no error object is the text itself. Clients print it and logs keep it, so that it has an end."""
+def _rpc_error(error: RawJson) -> RpcError:
+    """Any value other than an error object becomes the message. It is shortened for terminals and logs."""
     try:
         found = fields(error, ("code", "message"))
         return RpcError(_code(found.get("code", NULL)), shortened(text(found.get("message")), MESSAGE_MAX))

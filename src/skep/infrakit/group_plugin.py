@@ -1,4 +1,7 @@
-"""The Group interface over the control plane."""
+"""Implements InfraKit's Group interface on the control plane: each committed group becomes a spec.
+
+No call holds a lock or waits for another group's plugins (infrakit-compat.md 3.10: G1, G7).
+"""
 
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
@@ -26,17 +29,17 @@ from skep.specs.go_json import GoDecodeError, fields, object_of, string, text, t
 from skep.specs.parse import SourceFile, parse
 from skep.store.documents import SpecDocument, first_spec, spec_of
 
-# --- Groups as InfraKit's programs commit and inspect them (infrakit-compat.md 1.3, 2.4), to specs and back. Pure.
+# --- Converting between InfraKit groups and specs
 #
-# Read as Go reads: names of fields in any case, unknown ones passed over, absent ones empty. The faults bear InfraKit's
-# texts, in InfraKit's order. What a spec may not be beyond that is told in skep's own words.
+# Decoding follows Go: field names ignore case, unknown fields are skipped, and missing ones are empty. InfraKit's
+# checks come first, with its texts and in its order. skep's own checks follow (infrakit-compat.md 1.3, 2.4).
 
 _UPDATING = ("MaxSurge", "MaxUnavailable")
 
 
 @dataclass(frozen=True, slots=True)
 class AskedGroup:
-    """A group as it was sent. `sized`: a size was given, if only 0. `updating`: skep's part, each amount as sent."""
+    """A group as sent. `sized`: a size was given, even 0. `updating`: skep's extension, as raw values."""
 
     id: str
     allocation: Allocation
@@ -47,7 +50,7 @@ class AskedGroup:
 
 
 def asked_group(group: CommittedGroup) -> AskedGroup:
-    """What is asked for. InvalidError with InfraKit's text for what InfraKit refuses before it asks the plugins."""
+    """Decodes a group and runs InfraKit's checks that need no plugin. Raises InvalidError with InfraKit's text."""
     if not group.id:
         raise _invalid("Group ID must not be blank")
     if group.properties == NULL:
@@ -96,7 +99,7 @@ def _plugin(raw: RawJson, place: str) -> PluginRef:
 
 
 def group_spec(asked: AskedGroup) -> GroupSpec:
-    """The very spec that an apply of the same group would make; InvalidError where that would be refused."""
+    """The spec that `skep apply` would create for this group. Raises InvalidError if apply would reject it."""
     document = object_of(ID=string(asked.id), Properties=_properties(asked))
     try:
         [parsed] = parse([SourceFile("", document.decode())])
@@ -119,8 +122,7 @@ def _properties(asked: AskedGroup) -> RawJson:
 
 
 def committed(spec: GroupSpec) -> CommittedGroup:
-    """The group as InspectGroups tells it: Instance, Flavor and Allocation in InfraKit's order, and Updating where it
-    was given."""
+    """The group for InspectGroups: Instance, Flavor and Allocation in InfraKit's order, then Updating if set."""
     updating = _updating_to_wire(spec.updating)
     parts = {
         "Instance": _plugin_to_wire(spec.instance),
@@ -141,16 +143,15 @@ def _updating_to_wire(updating: Updating) -> RawJson | None:
     return object_of(**given) if given else None
 
 
-# --- What a commit involves, in InfraKit's words (infrakit-compat.md 3.2). Scripts read them: there are no singular
-# forms.
+# --- Commit summaries
 #
-# Where InfraKit crashes or keeps silent (a takeover of machines that are outdated, changed logical IDs) it is said what
-# really happens, in words of the same kind.
+# Scripts parse these texts, so they match InfraKit's, including "1 instances". If InfraKit crashes or says nothing
+# (adopting outdated machines, changing logical IDs), skep uses a similar wording (infrakit-compat.md 3.2).
 
 
 @dataclass(frozen=True, slots=True)
 class Committed:
-    """What the text is about of a group's spec: how many or who, and the hash of what they are made of."""
+    """The parts of a group's spec that the summary compares: allocation and template hash."""
 
     allocation: Allocation
     fingerprint: str
@@ -158,14 +159,14 @@ class Committed:
 
 @dataclass(frozen=True, slots=True)
 class Live:
-    """A machine that is there. `current`: it is as the new spec wants it ("desired" in InfraKit's words)."""
+    """An existing machine. `current`: it matches the new spec ("desired" in InfraKit)."""
 
     slot: str | None
     current: bool
 
 
 def commit_text(before: Committed | None, after: Committed, live: Sequence[Live]) -> str:
-    """`before` is None for a group that is not managed yet; `live` are the machines that bear its tag."""
+    """Summarises a commit. `before` is None for a new group. `live` are the machines with its tag."""
     if before is None:
         return _managing(after.allocation, live)
     wanted = after.allocation.logical_ids
@@ -183,7 +184,7 @@ def _managing(allocation: Allocation, live: Sequence[Live]) -> str:
 
 
 def _rolled(allocation: Allocation, live: Sequence[Live]) -> int:
-    """Machines that are replaced for what they are made of; of too many, outdated ones go first."""
+    """The number of machines to replace. Scaling down removes outdated machines first."""
     wanted = frozenset(allocation.logical_ids)
     outdated = sum(not one.current for one in live if not wanted or one.slot in wanted)
     current = sum(one.current for one in live if not wanted or one.slot in wanted)
@@ -191,7 +192,7 @@ def _rolled(allocation: Allocation, live: Sequence[Live]) -> int:
 
 
 def _sized(before: Committed, after: Committed, live: Sequence[Live]) -> str:
-    """InfraKit's scaler. It compares the sizes of the specs, not how many machines there are."""
+    """Like InfraKit's scaler, compares the sizes in the specs and not the number of machines."""
     size, undesired = after.allocation.count, sum(not one.current for one in live)
     more = size - before.allocation.count
     if more < 0:
@@ -211,7 +212,7 @@ def _shrinking(fewer: int, size: int, rolled: int) -> str:
 
 
 def _renamed(wanted: frozenset[str], live: Sequence[Live]) -> str:
-    """Other logical IDs than before. InfraKit means to refuse it, and crashes (infrakit-compat.md 3.10: G4, G5)."""
+    """The logical IDs changed. InfraKit crashes while trying to reject this (infrakit-compat.md 3.10: G4, G5)."""
     there = [one for one in live if one.slot in wanted]
     missing = len(wanted - {one.slot for one in there})
     leaving, outdated = len(live) - len(there), sum(not one.current for one in there)
@@ -232,22 +233,19 @@ def _lower(text: str) -> str:
     return text[0].lower() + text[1:]
 
 
-# --- InfraKit's Group interface over the core: what is committed becomes a spec, and the controllers do the rest.
-#
-# No call holds a lock, and none waits for another group's plugins (infrakit-compat.md 3.10: G1, G7).
+# --- The Group interface
 
-LOOK_S = 0.05
-"""How often a destroy that is waited for looks whether it is over."""
+DESTROY_POLL_S = 0.05
+"""How often `destroy` checks whether the group is gone."""
 
-PATIENCE_S = 10.0
-"""How long a plugin may be away before who waits for a destroy is told: as long as InfraKit takes to look again, and
-longer than the restart of a program takes."""
+UNREACHABLE_TIMEOUT_S = 10.0
+"""How long `destroy` tolerates an unreachable plugin: InfraKit's poll interval, and longer than a restart."""
 
-TOLD_MAX = 10
-"""So many machines that could not be removed are named; the rest is counted."""
+NAMED_MAX = 10
+"""An error names at most this many machines, and counts the rest."""
 
 ASKER = "InfraKit's group interface"
-"""Who asked, for the history: the protocol does not tell."""
+"""The default author in the history, because the protocol names none."""
 
 
 class CommittedGroups:
@@ -257,7 +255,7 @@ class CommittedGroups:
         self._core, self._plugins, self._clock = core, plugins, clock
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
-        """infrakit-compat.md 1.3, in its order, and 3.2. Nothing of it waits for what an earlier commit began."""
+        """Validates in InfraKit's order. Does not wait for an earlier rollout (infrakit-compat.md 1.3, 3.2)."""
         asked = asked_group(group)
         await self._validate(asked)
         spec = group_spec(asked)
@@ -284,14 +282,14 @@ class CommittedGroups:
         await instance.validate(asked.instance.properties)
 
     async def _compared(self, spec: GroupSpec) -> tuple[Committed | None, Committed, Sequence[Live]]:
-        """The group before and after, and the machines that there are, as their own plugin lists them now."""
+        """The group before and after the commit, and a fresh list of its machines."""
         document = await self._core.document(spec.key)
         before = None if document is None or document.removed else _group_of(document)
         wanted = fingerprint(spec)
         first = spec if document is None or before is None else first_spec(document)
         machines = await self._machines(spec)
         live = [Live(d.logical_id, made_of(d.tags, spec, first) == wanted) for d in machines]
-        return _told(before), Committed(spec.allocation, wanted), live
+        return _compared_parts(before), Committed(spec.allocation, wanted), live
 
     async def _machines(self, spec: GroupSpec) -> Sequence[InstanceDescription]:
         return await self._plugins.instance(spec.instance.plugin).describe({GROUP_TAG: spec.id})
@@ -301,8 +299,8 @@ class CommittedGroups:
         await self._core.free(key, who or ASKER)
 
     async def describe(self, group: str) -> GroupDescription:
-        """The machines as their plugin lists them now. Converged is judged by a look that is not older than a second,
-        and is no word about machines that this look has not seen (infrakit-compat.md 3.10: G10)."""
+        """A fresh list of the machines. Converged comes from a status at most one second old, and is false if that
+        status has different machines (infrakit-compat.md 3.10: G10)."""
         document = await self._required(group)
         view = await self._core.view(document.key)
         listed = await self._machines(_group_of(document))
@@ -317,13 +315,13 @@ class CommittedGroups:
     async def destroy(self, group: str, who: str = "") -> None:
         document = await self._required(group)
         [change, *_] = await self._core.remove(document.key, who or ASKER, cascade=False, again=True)
-        waiting = _Waiting(group, change.generation, self._clock.monotonic_s())
+        waiting = _DestroyWatch(group, change.generation, self._clock.monotonic_s())
         while await self._is_there(document):
             waiting.look(await self._core.standing(document.key), self._clock.monotonic_s())
-            await self._clock.sleep(LOOK_S)
+            await self._clock.sleep(DESTROY_POLL_S)
 
     async def _is_there(self, before: SpecDocument) -> bool:
-        """ConflictError when the group was committed again before the last machine of its old life had gone."""
+        """Raises ConflictError if the group was committed again before its last old machine was destroyed."""
         now = await self._core.document(before.key)
         if now is None or (now.uid != before.uid and before.uid not in now.lives):
             return False
@@ -339,7 +337,7 @@ class CommittedGroups:
 
 
 async def _found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
-    """What a plugin says of its properties is passed on as it is; that there is none is said in InfraKit's words."""
+    """Rewrites a missing-plugin error to InfraKit's text. Other errors pass through."""
     try:
         await answer
     except NotFoundError as error:
@@ -349,29 +347,29 @@ async def _found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
 
 
 @dataclass(slots=True)
-class _Waiting:
-    """A destroy that somebody waits for. `well_s`: when the plugins were last seen to answer."""
+class _DestroyWatch:
+    """Watches a destroy in progress. `well_s` is when the plugins last responded."""
 
     group: str
     generation: int
     well_s: float
 
     def look(self, standing: Standing, now_s: float) -> None:
-        """UnavailableError where nobody answers for a while, RejectedError when all that is left could not be removed.
-        In either case it is tried again."""
+        """Raises UnavailableError if the plugins stay unreachable, and RejectedError if every remaining machine failed
+        to be destroyed. The controller keeps retrying in both cases."""
         seen = standing.seen
         silent = seen is not None and EVERYTHING in seen.observed.silent
         if not silent and not standing.trouble:
             self.well_s = now_s
-        elif now_s - self.well_s >= PATIENCE_S:
+        elif now_s - self.well_s >= UNREACHABLE_TIMEOUT_S:
             why = standing.trouble or "its instance plugin does not answer"
-            raise UnavailableError(f"Group '{self.group}' is destroyed as soon as that can be done: {why}")
+            raise UnavailableError(f"Group '{self.group}' cannot be destroyed yet and will be retried: {why}")
         if seen is not None and seen.desired.generation >= self.generation:
             _refuse_if_stuck(self.group, standing, [m.id for m in seen.observed.members])
 
 
 def _last_error(standing: Standing) -> str:
-    """What is not mended yet, of several what is tried again last (infrakit-compat.md 7 #4)."""
+    """The unresolved error with the latest retry time (infrakit-compat.md 7 #4)."""
     failures = [f for f in standing.record.ledger.failures if f.message]
     if standing.trouble or not failures:
         return standing.trouble
@@ -384,15 +382,15 @@ def _refuse_if_stuck(group: str, standing: Standing, left: Sequence[str]) -> Non
     failed = {f.subject: f.message for f in failures if f.kind in REMOVALS and f.count}
     if not left or not all(member in failed for member in left):
         return
-    told = [f"{member}: {failed[member]}" for member in left[:TOLD_MAX]]
-    more = [f"and {len(left) - TOLD_MAX} more"] if len(left) > TOLD_MAX else []
+    told = [f"{member}: {failed[member]}" for member in left[:NAMED_MAX]]
+    more = [f"and {len(left) - NAMED_MAX} more"] if len(left) > NAMED_MAX else []
     raise RejectedError(
-        f"{len(left)} instances of group '{group}' could not be destroyed yet and are tried again: "
+        f"{len(left)} instances of group '{group}' could not be destroyed yet and will be retried: "
         + "; ".join([*told, *more])
     )
 
 
-def _told(spec: GroupSpec | None) -> Committed | None:
+def _compared_parts(spec: GroupSpec | None) -> Committed | None:
     return None if spec is None else Committed(spec.allocation, fingerprint(spec))
 
 

@@ -1,4 +1,9 @@
-"""Infrakit-manager."""
+"""The manager: a proxy for a group plugin that stores committed groups and acts only on the leader.
+
+On the leader, the backend plugin watches exactly the stored groups, and destroys those marked for it. On other
+managers, or if the leader is unknown, it watches none. Every poll enforces this, so nothing depends on an earlier poll
+or process (infrakit-compat.md 3.9).
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Sequence
@@ -23,14 +28,14 @@ from skep.model.machine import CommittedGroup, GroupDescription
 from skep.ports import Clock
 from skep.specs.go_json import GoDecodeError, fields, items, object_of, written
 
-# --- A group with its size at 0: for a group plugin that shall destroy what is left, and make nothing before.
-
-_NOBODY = RawJson(b'{"Size":0}')
+_SIZE_ZERO = RawJson(b'{"Size":0}')
 
 
 def emptied(group: CommittedGroup) -> CommittedGroup | None:
-    """None for one with logical IDs, whose members can't be given up without another hash or another group, and for
-    one that makes no sense."""
+    """The group with size 0, so that a backend can destroy it without first creating machines.
+
+    None if the group is malformed, or has logical IDs: dropping those would change its hash or identity.
+    """
     try:
         found = fields(group.properties, ("Instance", "Flavor", "Allocation"))
         allocation = fields(found.get("Allocation", NULL), ("LogicalIDs",))
@@ -38,30 +43,23 @@ def emptied(group: CommittedGroup) -> CommittedGroup | None:
             return None
     except GoDecodeError:
         return None
-    return CommittedGroup(group.id, object_of(**{**found, "Allocation": _NOBODY}))
+    return CommittedGroup(group.id, object_of(**{**found, "Allocation": _SIZE_ZERO}))
 
-
-# --- One group plugin in front of another, which acts only where it leads and remembers what was committed
-# (infrakit-compat.md 3.9).
-#
-# While this manager leads, the group plugin behind it watches exactly the groups of the stored document, and what is
-# marked there to be destroyed is destroyed. While another one leads, or nobody knows who does, it watches none. Both
-# are looked after at every poll, so that nothing depends on what an earlier turn, or an earlier process, got done.
 
 STATUS_TIMEOUT_S = 10.0
-"""An engine that lost its quorum takes up to 20 s to say so; somebody else may lead long before."""
+"""An engine takes up to 20 s to report a lost quorum. Another manager may be the leader long before that."""
 DESTROY_RETRY_MAX_S = 300.0
-"""A destroy that is refused is asked for again at the next poll, then twice as late each time, up to this: the group
-plugin takes each for a wish to try all machines at once."""
+"""The longest back-off for a rejected destroy. The delay starts at one poll and doubles, because each call makes the
+group plugin retry all machines at once."""
 WHO = "infrakit-manager"
-"""Who asks for what nobody asked for just now, in the group plugin's history."""
+"""The author of the manager's own changes, in the group plugin's history."""
 
 log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)
 class _Taken:
-    """A group as the backend took it: what was committed, and what the backend showed of it at the last poll."""
+    """A group that the backend accepted: as committed, and as the backend reported it at the last poll."""
 
     committed: RawJson
     shown: RawJson | None = None
@@ -70,14 +68,14 @@ class _Taken:
         return stored is not None and written(stored.group.properties) == self.committed
 
     def is_shown(self, shown: RawJson) -> bool:
-        """The backend writes a group in its own way: what it shows is compared with what it showed."""
+        """The backend reformats groups, so its report is compared with its previous report."""
         return self.shown in (None, shown)
 
 
 class Manager:
-    """Implements ports.GroupPlugin, and acts by itself while `run` runs.
+    """Implements ports.GroupPlugin. `run` does the polling.
 
-    Errors of one that does not lead begin with InfraKit's `not-a-leader` and name the leader where it is known.
+    A follower's errors begin with InfraKit's `not-a-leader`, and name the leader if it is known.
     """
 
     def __init__(
@@ -89,7 +87,7 @@ class Manager:
         clock: Clock,
         poll_interval_s: float,
     ) -> None:
-        """`plugin` is the name that the document gives `backend`."""
+        """`plugin` is the name of `backend` in the stored document."""
         self._backend, self._plugin, self._leadership, self._store = backend, plugin, leadership, store
         self._clock, self._poll_interval_s = clock, poll_interval_s
         self._leads: bool | None = None
@@ -97,32 +95,32 @@ class Manager:
         self._turn_failure = ""
         self._settling: dict[str, asyncio.Task[SkepError | None]] = {}
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        self._settled: dict[str, _Taken] = {}  # by group, since this manager leads
-        self._failures: dict[str, str] = {}  # why not, by group
+        self._settled: dict[str, _Taken] = {}  # by group, since this manager became the leader
+        self._failures: dict[str, str] = {}  # last error, by group
         self._gone: set[str] = set()  # destroyed, and their mark in the document could not be removed yet
-        self._refused: dict[str, tuple[int, float]] = {}  # how often in a row a destroy was, and when last
+        self._refused: dict[str, tuple[int, float]] = {}  # rejected destroys: count and last time
 
     async def run(self) -> None:
-        """Look who leads, and act on it, until cancelled. What the backend watches then, it goes on watching."""
+        """Polls leadership and reconciles until cancelled. The backend keeps its groups afterwards."""
         try:
             while True:
-                await self._try_to_look()
+                await self._poll_leader()
                 if self._turn is None or self._turn.done():
-                    self._turn = asyncio.create_task(self._take_turn(), name="turn of the manager")
+                    self._turn = asyncio.create_task(self._reconcile(), name="turn of the manager")
                 await self._clock.sleep(self._poll_interval_s)
         finally:
             self._drop_work()
 
-    # --- the Group interface ----------------------------------------------------------------------------------------
+    # --- The Group interface
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
-        """Nothing is stored that the backend does not take; what is stored is committed until that works."""
+        """Stores a group only if the backend accepts a dry run. A stored group is retried until it is committed."""
         what = f"commit group '{group.id}'"
         await self._require_lead(what)
-        _refuse_doomed(await self._store.load(), group.id)
+        _refuse_if_destroying(await self._store.load(), group.id)
         if pretend:
             return await self._backend.commit(group, pretend=True, who=who)
-        async with self._alone(group.id):
+        async with self._lock(group.id):
             await self._backend.commit(group, pretend=True, who=who)
             await self._require_lead(what)  # asking the plugins may have taken minutes
             await self._store.change(lambda document: self._committed(document, group))
@@ -130,13 +128,15 @@ class Manager:
                 return await self._commit_stored(group, who)
             except SkepError as error:
                 self._note(group.id, error)
-                raise UnavailableError(f"group '{group.id}' is stored, and goes on being tried: {error}") from error
+                raise UnavailableError(
+                    f"group '{group.id}' is stored, but the commit failed and will be retried: {error}"
+                ) from error
 
     async def free(self, group: str, who: str = "") -> None:
-        """Forget the group, also one that is being destroyed or was never taken."""
+        """Forgets the group, even if it is being destroyed or the backend never accepted it."""
         await self._require_lead(f"free group '{group}'")
         self._stop_settling(group)
-        async with self._alone(group):
+        async with self._lock(group):
             document = await self._store.load()
             known = group in document.groups or group in document.destroying
             if known:
@@ -154,64 +154,62 @@ class Manager:
             raise
 
     async def destroy(self, group: str, who: str = "") -> None:
-        """Goes on until the group is gone, whoever leads and whether or not somebody waits."""
+        """Continues until the group is gone, even if the leader changes or the caller disconnects."""
         await self._require_lead(f"destroy group '{group}'")
         if group not in (await self._store.load()).destroying:
-            async with self._alone(group):
+            async with self._lock(group):
                 document = await self._store.change(lambda document: document.doomed(group))
             if group not in document.destroying:
                 raise NotFoundError(f"Group '{group}' is not being watched")
         task = self._settle_soon(group, who)
         await asyncio.wait({task})
         if task.cancelled():
-            raise UnavailableError(
-                f"stopped destroying group '{group}': it was freed, or another manager leads and goes on with it"
-            )
+            raise UnavailableError(f"stopped destroying group '{group}': it was freed, or a new leader took over")
         if error := task.result():
             raise error
 
     async def inspect(self) -> Sequence[CommittedGroup]:
-        """As the backend has them, and those that it does not have yet as they are stored."""
+        """The backend's groups, plus stored groups that it does not have yet."""
         await self._require_lead("list the groups")
         watched = await self._backend.inspect()
         known = {group.id for group in watched}
         stored = (await self._store.load()).groups
         return [*watched, *(stored[id].group for id in stored if id not in known)]
 
-    # --- who leads --------------------------------------------------------------------------------------------------
+    # --- Leadership
 
     async def _require_lead(self, what: str) -> None:
         try:
-            status = await self._look()
+            status = await self._check_leader()
         except SkepError as error:
-            raise UnavailableError(f"not-a-leader: can't {what} while nobody knows who leads: {error}") from error
+            raise UnavailableError(f"not-a-leader: can't {what} while the leader is unknown: {error}") from error
         if not status.leads:
-            leader = f"{status.leader} leads: ask there" if status.leader else "nobody leads now: try again later"
+            leader = f"use the leader, {status.leader}" if status.leader else "there is no leader: try again later"
             raise RefusedError(f"not-a-leader: can't {what} here; {leader}")
 
-    async def _try_to_look(self) -> None:
+    async def _poll_leader(self) -> None:
         try:
-            await self._look()
+            await self._check_leader()
         except SkepError:
-            return  # told when leadership is lost, and to whoever asks for something
+            return  # logged when leadership is lost, and reported to each caller
         except Exception:
-            log.exception("asking who leads failed in a way that nobody planned for")
+            log.exception("leader check failed with an unexpected error")
 
-    async def _look(self) -> LeaderStatus:
-        """Who leads now, which counts from here on; unknown counts as lost. UnavailableError says why it is."""
+    async def _check_leader(self) -> LeaderStatus:
+        """Reads and applies the leader status. If it is unknown, gives up leadership and raises."""
         try:
             async with asyncio.timeout(STATUS_TIMEOUT_S):
                 status = await self._leadership.status()
         except TimeoutError as error:
-            self._heed(False, why := f"no answer within {STATUS_TIMEOUT_S:.0f} s")
+            self._set_leading(False, why := f"no answer within {STATUS_TIMEOUT_S:.0f} s")
             raise UnavailableError(why) from error
         except Exception as error:
-            self._heed(False, str(error))
+            self._set_leading(False, str(error))
             raise
-        self._heed(status.leads, status.leader)
+        self._set_leading(status.leads, status.leader)
         return status
 
-    def _heed(self, leads: bool, reason: str) -> None:
+    def _set_leading(self, leads: bool, reason: str) -> None:
         if leads == self._leads:
             return
         self._leads = leads
@@ -219,7 +217,7 @@ class Manager:
         self._drop_work()
         self._settled.clear()
         self._failures.clear()
-        self._gone.clear()  # another leader may have seen to it, and to a new group of that name since
+        self._gone.clear()  # another leader may have finished, and created a new group with that name
         self._refused.clear()
 
     def _drop_work(self) -> None:
@@ -228,9 +226,9 @@ class Manager:
                 task.cancel()
         self._turn = None
 
-    # --- what is done at each poll ----------------------------------------------------------------------------------
+    # --- Polling
 
-    async def _take_turn(self) -> None:
+    async def _reconcile(self) -> None:
         """Failures are logged when they change: the next poll tries again."""
         failure = ""
         try:
@@ -238,14 +236,14 @@ class Manager:
         except SkepError as error:
             failure = str(error)
             if failure != self._turn_failure:
-                log.warning("a turn of the manager failed", error=failure)
+                log.warning("reconcile failed", error=failure)
         except Exception:
-            log.exception("a turn of the manager failed in a way that nobody planned for")
+            log.exception("reconcile failed with an unexpected error")
         self._turn_failure = failure
 
     async def _lead(self) -> None:
-        """A backend that was restarted watches nothing, another manager may have led between two polls, and a call of a
-        process that died may come through late: what is not, or no longer, as it is stored is committed again."""
+        """Commits each group that differs from the store. Causes: the backend restarted, another manager led between
+        two polls, or a dead process's call arrived late."""
         document = await self._store.load()
         watched = {group.id: group.properties for group in await self._backend.inspect()}
         self._settled = {
@@ -265,7 +263,7 @@ class Manager:
         return self._clock.monotonic_s() - refused_s >= delay_s
 
     async def _follow(self) -> None:
-        """All at once: one that does not answer holds up no other."""
+        """Frees all groups concurrently, so that one hanging call does not delay the others."""
         watched = await self._backend.inspect()
         ended = await asyncio.gather(
             *(self._release(group.id, WHO, known=True) for group in watched), return_exceptions=True
@@ -275,7 +273,7 @@ class Manager:
                 raise error
 
     async def _release(self, group: str, who: str, *, known: bool) -> None:
-        """Make the backend forget a group; one that it does not watch is an error only where nobody knows it."""
+        """Frees a group in the backend. "Not watched" is an error only if the group is not `known`."""
         try:
             await self._backend.free(group, who)
         except SkepError as error:
@@ -284,17 +282,17 @@ class Manager:
         else:
             log.info("freed a group", group=group)
 
-    # --- one group --------------------------------------------------------------------------------------------------
+    # --- Reconciling one group
 
     @asynccontextmanager
-    async def _alone(self, group: str) -> AsyncIterator[None]:
-        """What is done to one group is done one after the other; groups don't wait for each other (G7)."""
+    async def _lock(self, group: str) -> AsyncIterator[None]:
+        """Serialises the operations on one group. Groups do not wait for each other (G7)."""
         lock = self._locks.setdefault(group, asyncio.Lock())
         async with lock:
             yield
 
     def _settle_soon(self, group: str, who: str) -> "asyncio.Task[SkepError | None]":
-        """The task that brings a group to what is stored of it; the running one, which looks when its turn comes."""
+        """Starts or reuses the group's reconcile task. The task reads the store once it has the lock."""
         task = self._settling.get(group)
         if task is None or task.done():
             task = asyncio.create_task(self._settle(group, who), name=f"settle {group}")
@@ -311,15 +309,15 @@ class Manager:
             task.cancel()
 
     async def _settle(self, group: str, who: str) -> SkepError | None:
-        """The error that kept a group from being as it is stored: it is tried again at the next poll."""
+        """Reconciles one group and returns the error, if any. A later poll retries."""
         try:
-            async with self._alone(group):
+            async with self._lock(group):
                 await self._settle_stored(await self._store.load(), group, who)
         except SkepError as error:
             self._note(group, error)
             return error
         except Exception as error:
-            log.exception("a group could not be settled in a way that nobody planned for", group=group)
+            log.exception("group reconcile failed with an unexpected error", group=group)
             return BugError(f"internal error ({type(error).__name__}); the log has the details")
         self._failures.pop(group, None)
         return None
@@ -329,7 +327,7 @@ class Manager:
             await self._destroy_stored(document.destroying[group].group, who)
         elif group not in document.groups:
             await self._release(group, who, known=True)
-        elif not self._is_settled(document.groups[group]):  # else somebody was faster
+        elif not self._is_settled(document.groups[group]):  # a concurrent commit may have done it
             details = await self._commit_stored(document.groups[group].group, who)
             log.info("committed a stored group", group=group, details=details)
 
@@ -344,7 +342,7 @@ class Manager:
         return details
 
     async def _destroy_stored(self, group: CommittedGroup, who: str) -> None:
-        """The mark goes last: after a crash the next leader goes on."""
+        """Removes the stored mark last, so that the next leader continues after a crash."""
         if group.id not in self._gone:
             await self._try_to_destroy(group, who)
             self._gone.add(group.id)
@@ -361,7 +359,7 @@ class Manager:
             raise
 
     async def _destroy(self, group: CommittedGroup, who: str) -> None:
-        """A backend destroys only what it watches (3.7): after a restart it has to be told of the group first."""
+        """A backend destroys only watched groups, so after a restart the group is committed first (3.7)."""
         try:
             await self._backend.destroy(group.id, who)
         except SkepError as error:
@@ -371,10 +369,10 @@ class Manager:
             await self._backend.destroy(group.id, who)
 
     async def _watch_again(self, group: CommittedGroup, who: str) -> None:
-        """With nobody wanted where that can be said, so that what is gone does not come back for a moment."""
-        if (nobody := emptied(group)) is not None:
-            with suppress(RejectedError, InvalidError):  # InfraKit's takes no size of 0
-                await self._backend.commit(nobody, pretend=False, who=who)
+        """Commits size 0 if possible, so that destroyed machines are not briefly recreated."""
+        if (empty := emptied(group)) is not None:
+            with suppress(RejectedError, InvalidError):  # InfraKit's plugin rejects size 0
+                await self._backend.commit(empty, pretend=False, who=who)
                 return
         await self._backend.commit(group, pretend=False, who=who)
 
@@ -385,23 +383,23 @@ class Manager:
         self._failures.pop(group, None)
 
     def _committed(self, document: GroupDocument, group: CommittedGroup) -> GroupDocument:
-        _refuse_doomed(document, group.id)
+        _refuse_if_destroying(document, group.id)
         return document.committed(group, self._plugin)
 
     def _note(self, group: str, error: SkepError) -> None:
-        """One line in the log for each new reason."""
+        """Records a failure, and logs it if the reason changed."""
         if self._failures.get(group) != str(error):
-            log.warning("a group is not as it is stored", group=group, error=str(error))
+            log.warning("group reconcile failed", group=group, error=str(error))
         self._failures[group] = str(error)
 
 
-def _refuse_doomed(document: GroupDocument, group: str) -> None:
+def _refuse_if_destroying(document: GroupDocument, group: str) -> None:
     if group in document.destroying:
         raise RefusedError(
-            f"group '{group}' is being destroyed: commit it when it is gone, or free it first to keep what is left"
+            f"group '{group}' is being destroyed: commit it when it is gone, or free it first to keep its instances"
         )
 
 
 def _is_unwatched(error: SkepError) -> bool:
-    """Whether a group plugin, behind a socket or not, says that it does not know the group (3.8)."""
+    """Whether a local or remote group plugin reported an unknown group (3.8)."""
     return "is not being watched" in str(error)

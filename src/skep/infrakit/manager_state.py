@@ -1,4 +1,8 @@
-"""Its document, stores and leadership."""
+"""Group storage and leader detection for infrakit-manager, in files or in a Swarm (infrakit-compat.md 3.9).
+
+The document has InfraKit's format and location. Groups that are being destroyed are under `Destroying`. InfraKit's
+managers ignore that key, so they do not recreate those groups.
+"""
 
 import asyncio
 import base64
@@ -17,31 +21,27 @@ from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup
 from skep.ports import Engine
 
-# --- The document of a manager as InfraKit's managers write it (infrakit-compat.md 3.9), and back.
-#
-# Groups that are being destroyed stand under `Destroying`, which InfraKit's own managers pass over: none of them brings
-# such a group back.
+# --- The document
 
 _Keys = dict[str, RawJson]
 
 
 def read_document(text: bytes, place: str) -> GroupDocument:
-    """The document in `text`; InvalidError names the `place` that it was read from, and tells nothing that is in it.
+    """Decodes the document. InvalidError names `place` and does not quote the contents.
 
-    Keys are read as Go reads them, whatever their case. A group that makes no sense is kept as it is, with nothing for
-    its properties: whoever commits it is told so, and no other group suffers.
+    Keys ignore case, as in Go. A malformed group is preserved and gets null properties, so only its own commit fails.
     """
     try:
         known, other = _split(text, "Groups", "Destroying")
         groups, destroying = (_keys(known[name]) for name in ("Groups", "Destroying"))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        message = f"holds no document of groups: {error or 'it is empty'}; mend it, or remove it to begin with none"
+        message = f"is not a valid group document: {error or 'it is empty'}; fix it, or remove it to start empty"
         raise InvalidError([Fault(f"{place} {message}")]) from error
     return GroupDocument(_groups(groups), _groups(destroying), other)
 
 
 def written_document(document: GroupDocument) -> bytes:
-    """As JSON on several lines, numbers and keys of groups as they were written."""
+    """Encodes the document as indented JSON, preserving the numbers and keys of groups."""
     keys = {**document.other, "Groups": _entries(document.groups)}
     if document.destroying:
         keys["Destroying"] = _entries(document.destroying)
@@ -53,7 +53,7 @@ def _groups(entries: Mapping[str, RawJson]) -> Mapping[str, StoredGroup]:
 
 
 def _stored(id: str, entry: RawJson) -> StoredGroup:
-    """The key is the ID: InfraKit writes the same in the properties."""
+    """The ID comes from the key. InfraKit repeats it in the properties."""
     try:
         known, other = _split(entry, "Plugin", "Properties")
         spec, _ = _split(known["Properties"], "ID", "Properties")
@@ -75,7 +75,7 @@ def _entry(stored: StoredGroup) -> RawJson:
 
 
 def _split(text: bytes, *names: str) -> tuple[_Keys, _Keys]:
-    """The values of `names`, null for those that are not there, and all other keys."""
+    """The values of `names` (null if missing), and all other keys."""
     wanted = {name.lower(): name for name in names}
     known, other = dict.fromkeys(names, NULL), {}
     for key, value in _keys(text).items():
@@ -87,34 +87,33 @@ def _split(text: bytes, *names: str) -> tuple[_Keys, _Keys]:
 
 
 def _keys(text: bytes) -> _Keys:
-    """An object's values as they were written; null has none."""
+    """An object's raw values; empty for null."""
     found = msgspec.json.decode(text, type=dict[str, msgspec.Raw] | None) or {}
     return {key: RawJson(bytes(value)) for key, value in found.items()}
 
 
 def _encoded(value: object) -> RawJson:
-    """`value` is text, or keys with JSON for their values."""
+    """`value` is a string, or a dict of raw JSON values."""
     raw = {key: msgspec.Raw(text) for key, text in value.items()} if isinstance(value, dict) else value
     return RawJson(msgspec.json.encode(raw))
 
 
-# --- The document of a manager in a label of its Swarm, where InfraKit's managers look for it (infrakit-compat.md 3.9).
+# --- Storage in a Swarm label
 
 LABEL = "infrakit"
 LABEL_BYTES_MAX = 1024 * 1024
-"""What Swarm's raft was measured to take in one object; it carries the whole cluster object to every manager with each
-change."""
+"""A size that Swarm's raft was measured to accept. Each change sends the whole object to every manager."""
 DOCUMENT_BYTES_MAX = 64 * 1024 * 1024
-"""More than a label can hold of any real document: what unpacks to more was not written by a manager."""
+"""Limits decompression. No real document that fits in a label is this large."""
 WRITES_MAX = 10
-"""The Swarm's object changes when somebody updates the Swarm or rotates its tokens: seldom twice in a row."""
-_FIRST = "the label of the Swarm that keeps the groups"
+"""Attempts after a conflict. Swarm updates and token rotations rarely cause two in a row."""
+_SUBJECT = "the Swarm label that stores the groups"
 
 
 class SwarmGroupStore:
-    """Implements ports.GroupStore with the label `infrakit` of the Swarm that `engine` manages.
+    """Implements ports.GroupStore with the Swarm's `infrakit` label.
 
-    Written with compare-and-set against the version that was read; everything else of the Swarm's spec stays.
+    Writes use compare-and-set, and preserve the rest of the Swarm's spec.
     """
 
     def __init__(self, engine: Engine) -> None:
@@ -125,7 +124,7 @@ class SwarmGroupStore:
         return _unpacked((await self._engine.swarm_labels()).labels.get(LABEL, ""))
 
     async def change(self, edit: Callable[[GroupDocument], GroupDocument]) -> GroupDocument:
-        async with self._writing:  # commits of many groups at once would only get into each other's way
+        async with self._writing:  # concurrent writes would conflict
             return await self._change(edit)
 
     async def _change(self, edit: Callable[[GroupDocument], GroupDocument]) -> GroupDocument:
@@ -141,8 +140,8 @@ class SwarmGroupStore:
                 continue
             return after
         raise UnavailableError(
-            f"could not write {_FIRST}, on {self._engine.endpoint}: the Swarm was changed by somebody else "
-            f"{WRITES_MAX} times meanwhile"
+            f"could not write {_SUBJECT}, on {self._engine.endpoint}: another client changed the Swarm "
+            f"{WRITES_MAX} times in a row"
         )
 
 
@@ -150,42 +149,41 @@ def _packed(document: GroupDocument) -> str:
     label = base64.b64encode(zlib.compress(written_document(document))).decode()
     if len(label) > LABEL_BYTES_MAX:
         raise RefusedError(
-            f"{_FIRST} would have {len(label)} bytes, and {LABEL_BYTES_MAX} are what a Swarm takes: nothing was "
-            "stored; make the groups' properties smaller, or keep them in files (infrakit-manager os)"
+            f"{_SUBJECT} would have {len(label)} bytes, but the limit is {LABEL_BYTES_MAX}: nothing was "
+            "stored. Make the groups' properties smaller, or store them in files with `infrakit-manager os`"
         )
     return label
 
 
 def _unpacked(label: str) -> GroupDocument:
-    """Empty where there is no label yet."""
+    """Decodes the label. A missing label is an empty document."""
     if not label:
         return GroupDocument()
     try:
         unpacking = zlib.decompressobj()
         text = unpacking.decompress(base64.b64decode(label, validate=True), DOCUMENT_BYTES_MAX)
     except (binascii.Error, ValueError, zlib.error) as error:
-        raise InvalidError([Fault(f"{_FIRST} ({LABEL}) is no base64 of zlib: {error}")]) from error
+        raise InvalidError([Fault(f"{_SUBJECT} ({LABEL}) is not base64-encoded zlib data: {error}")]) from error
     if not unpacking.eof:
         raise InvalidError(
-            [Fault(f"{_FIRST} ({LABEL}) is cut off, or unpacks to more than {DOCUMENT_BYTES_MAX} bytes")]
+            [Fault(f"{_SUBJECT} ({LABEL}) is cut off, or unpacks to more than {DOCUMENT_BYTES_MAX} bytes")]
         )
-    return read_document(text, f"{_FIRST} ({LABEL})")
+    return read_document(text, f"{_SUBJECT} ({LABEL})")
 
 
-# --- The document of a manager in a file that InfraKit's managers read as well (infrakit-compat.md 3.9).
+# --- Storage in a file
 
 FILE_NAME = "global.config"
 
 
 class FileGroupStore:
-    """Implements ports.GroupStore with `FOLDER/global.config` (0600), made with its folder (0700) by the first write.
+    """Implements ports.GroupStore with `FOLDER/global.config` (0600). The first write creates the folder (0700).
 
-    A new file replaces the old one as a whole: a crash or a full disk leaves the old one. Managers that share the
-    folder write one after the other.
+    Writes are atomic, so a crash or a full disk keeps the old file. A lock serialises managers that share the folder.
     """
 
     def __init__(self, folder: Path, lock_wait_s: float = LOCK_WAIT_S) -> None:
-        """`lock_wait_s`: how long another manager's write is waited for."""
+        """`lock_wait_s` is how long to wait for another manager's write."""
         self._path = folder / FILE_NAME
         self._lock_wait_s = lock_wait_s
         self._writing = asyncio.Lock()
@@ -194,7 +192,7 @@ class FileGroupStore:
         return await asyncio.to_thread(self._load)
 
     async def change(self, edit: Callable[[GroupDocument], GroupDocument]) -> GroupDocument:
-        async with self._writing:  # a lock of the file is its process's own: it does not part its threads
+        async with self._writing:  # one writer thread at a time
             return await asyncio.to_thread(self._change, edit)
 
     def _load(self) -> GroupDocument:
@@ -219,7 +217,7 @@ class FileGroupStore:
 
 
 def _replace(path: Path, data: bytes) -> None:
-    """It is on the disk when this returns."""
+    """Replaces the file atomically and syncs it to disk."""
     draft = path.with_name(f".{path.name}.new")
     descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     with os.fdopen(descriptor, "wb") as file:
@@ -235,21 +233,20 @@ def _replace(path: Path, data: bytes) -> None:
         os.close(folder)
 
 
-# --- Who leads, as Swarm's raft says (infrakit-compat.md 3.9, mode `swarm`).
+# --- Leadership
 
 
 class SwarmLeadership:
-    """Implements ports.Leadership: whoever sits on the leading manager of the Swarm leads. `engine` is that of this
-    host, not one that forwards."""
+    """Implements ports.Leadership by following the Swarm's leader. `engine` must be this host's, not a proxy."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
     async def status(self) -> LeaderStatus:
-        """A worker can't know; nor can a manager without a quorum."""
+        """Raises UnavailableError on a worker, or without a quorum."""
         own = (await self._engine.info()).node_id
         if not own:
-            raise UnavailableError(f"could not ask who leads: {self._engine.endpoint} is in no Swarm")
+            raise UnavailableError(f"could not find the leader: {self._engine.endpoint} is not in a Swarm")
         leader = next((node for node in await self._engine.nodes({"role": ["manager"]}) if node.leader), None)
         if leader is None:
             return LeaderStatus(leads=False)
@@ -257,11 +254,8 @@ class SwarmLeadership:
         return LeaderStatus(leader.id == own, f"{leader.hostname}{address}")
 
 
-# --- Who leads, as a file says that the operator writes (infrakit-compat.md 3.9, mode `os`).
-
-
 class FileLeadership:
-    """Implements ports.Leadership: whoever's name is in the file leads, blanks and newlines around it aside."""
+    """Implements ports.Leadership with a file that contains the leader's name. Surrounding whitespace is ignored."""
 
     def __init__(self, path: Path, name: str) -> None:
         self._path, self._name = path, name
@@ -271,7 +265,7 @@ class FileLeadership:
             leader = (await asyncio.to_thread(self._path.read_text, encoding="utf-8", errors="replace")).strip()
         except OSError as error:
             raise UnavailableError(
-                f"could not read who leads from {self._path}: {error.strerror}; write the leading manager's name, "
-                f"such as {self._name}, into it"
+                f"could not read the leader file {self._path}: {error.strerror}. "
+                f"It must contain the leader's name, such as {self._name}"
             ) from error
         return LeaderStatus(leads=bool(leader) and leader == self._name, leader=leader)

@@ -1,4 +1,7 @@
-"""Calling plugins."""
+"""The JSON-RPC client for one plugin, over a unix socket or TCP (infrakit-compat.md 2).
+
+Plugins share no lock, so a hanging plugin blocks only its own callers.
+"""
 
 import asyncio
 import errno
@@ -19,53 +22,44 @@ from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.specs.go_json import GoDecodeError
 
-# --- A client of one plugin: JSON-RPC over HTTP on its unix socket, or where its `.listen` file says.
-#
-# infrakit-compat.md 2.
-#
-# Nothing here waits for a lock: a plugin that hangs keeps only those waiting who ask that plugin.
-
 CONNECT_S = 5.0
-"""A plugin on this host takes a connection at once, and one elsewhere within a lost packet or two (#599: a client hung
-for ever on a host that was gone)."""
+"""Allows for one or two lost packets. Without a timeout, InfraKit's client hung forever on a dead host."""
 
-KNOCK_S = 0.005
-"""How long until a plugin is tried again whose backlog is full. Python's servers let 5 wait, and those that were turned
-away are lost calls to InfraKit's client (infrakit-compat.md 2.1)."""
+CONNECT_RETRY_S = 0.005
+"""Retry interval while a plugin's listen backlog is full. Python servers default to a backlog of 5, and InfraKit's
+client loses the calls beyond it (infrakit-compat.md 2.1)."""
 
 IDLE_S = 4.0
-"""How long a connection is kept for the next call: shorter than any server keeps it (uvicorn: 5 s), so that no call
-meets a server that is hanging up."""
+"""Keep-alive time. Shorter than the server's (uvicorn: 5 s), so that no call uses a closing connection."""
 
 LIST_BYTES_MAX = 64 * MIB
-"""A listing of 50,000 machines with a kilobyte of tags each; what is larger is no listing."""
+"""Enough for 50,000 machines with 1 KiB of tags each."""
 ANSWER_BYTES_MAX = 4 * MIB
-"""Any other answer: a prepared machine has a script, which no cloud takes if it is longer than some kilobytes."""
+"""For all other responses. The largest holds an init script, which clouds limit to some kilobytes."""
 LISTS = frozenset({"Instance.DescribeInstances", "Group.DescribeGroup", "Group.InspectGroups"})
 
 ACTS_MAX, READS_MAX = 128, 64
-"""Calls of one plugin at once. Acts may take half an hour each, so reads have places of their own: a plugin that is
-busy making machines still says which there are. InfraKit v0.1.0 has no limit and calls all at once (G12)."""
+"""Concurrent calls per plugin. Actions can take half an hour, so reads have a separate limit and still work on a busy
+plugin. InfraKit v0.1.0 has no limit (G12)."""
 
 TEXT_MAX = 200
-"""How much of an answer that is none is shown."""
+"""Bytes of an invalid response that an error quotes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Deadline:
-    """How long a method may take. `act`: it waits for the world, and is not known to have failed when it is over."""
+    """A method's timeout. `act`: the method is a slow action, which may still succeed after the timeout."""
 
     seconds: float
     act: bool = False
 
 
 READ = Deadline(60)
-"""A listing or a check: a cloud's API that is asked page by page, or a flavor that asks a busy Engine."""
+"""A listing or a check, which may page through a cloud API or wait for a busy engine."""
 MACHINE = Deadline(30 * 60, act=True)
-"""A box is downloaded, a machine boots, tasks move elsewhere: `vagrant up` on a slow line (#603, #858, #910: one short
-deadline for all broke just these)."""
+"""Enough to download a box, boot a machine or drain a node. InfraKit's single short timeout broke these calls."""
 HANDSHAKE = Deadline(15)
-"""It is answered from memory."""
+"""A handshake needs no I/O in the plugin."""
 
 DEADLINES = {
     "Plugin.Implements": HANDSHAKE,
@@ -76,26 +70,26 @@ DEADLINES = {
     "Instance.Provision": MACHINE,
     "Instance.Destroy": MACHINE,
     "Flavor.Validate": READ,
-    # It makes nothing, and asks an Engine for three things at most.
+    # Creates nothing, and makes at most three engine calls.
     "Flavor.Prepare": READ,
-    # One question for each machine: one that hangs must not hide the health of all others for long.
+    # Called per machine. A hanging call delays the health of all others.
     "Flavor.Healthy": Deadline(20),
     "Flavor.Drain": MACHINE,
-    # Its plugins are asked in turn: flavor, instance, and the listing for the plan.
+    # Calls plugins in turn: flavor, instance, and the listing for the plan.
     "Group.CommitGroup": Deadline(5 * 60, act=True),
-    # InfraKit's waits for a tick of the running update.
+    # InfraKit's plugin waits for a tick of the running update.
     "Group.FreeGroup": READ,
     "Group.DescribeGroup": READ,
     "Group.InspectGroups": READ,
-    # InfraKit's drains and destroys one machine after the other and answers at the end.
+    # InfraKit's plugin drains and destroys the machines one by one before it responds.
     "Group.DestroyGroup": Deadline(4 * 60 * 60, act=True),
 }
-"""How long each method may take, and whose places its calls take."""
+"""The timeout of each method, and the concurrency limit that applies to it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where a plugin is. `mark` differs for every socket that was ever made there: another one is another process."""
+    """A plugin's address. `mark` changes when the socket is recreated, which means a new process."""
 
     shown: str
     socket: str = ""
@@ -104,21 +98,20 @@ class Address:
 
 
 class RpcClient:
-    """Calls of one plugin. `locate` says where it is now; UnavailableError when it is nowhere.
+    """Calls one plugin. `locate` returns its current address, or raises.
 
-    It is asked before each call, so that a plugin that came back is found at its new socket. Connections to the old
-    one end with the calls that they carry.
+    It runs before each call, to find a restarted plugin. Connections to the old socket close after their last call.
     """
 
     def __init__(self, name: str, locate: Callable[[], Address], deadlines: Mapping[str, Deadline] = DEADLINES) -> None:
         self.name, self._locate, self._deadlines = name, locate, deadlines
         self._line: _Line | None = None
         self._ids = itertools.count(1)
-        self._places = {True: asyncio.Semaphore(ACTS_MAX), False: asyncio.Semaphore(READS_MAX)}
+        self._slots = {True: asyncio.Semaphore(ACTS_MAX), False: asyncio.Semaphore(READS_MAX)}
 
     @property
     def address(self) -> Address:
-        """Where the plugin is now."""
+        """The plugin's current address."""
         return self._locate()
 
     async def close(self) -> None:
@@ -127,10 +120,10 @@ class RpcClient:
             await line.session.close()
 
     async def call(self, method: str, params: RawJson) -> RawJson:
-        """The result. RpcError: the plugin's own word; UnavailableError: there was none within the method's time."""
+        """Calls a method. Raises RpcError for the plugin's errors, and UnavailableError without a valid response."""
         deadline = self._deadlines[method]
         body = encode_request(method, params, next(self._ids))
-        async with self._places[deadline.act]:
+        async with self._slots[deadline.act]:
             return decoded(self.name, method, await self._posted(method, body, deadline.seconds))
 
     async def _posted(self, method: str, body: bytes, seconds: float) -> bytes:
@@ -139,13 +132,13 @@ class RpcClient:
             async with asyncio.timeout(seconds), self._post(address, body) as response:
                 return await _read(response, LIST_BYTES_MAX if method in LISTS else ANSWER_BYTES_MAX)
         except TimeoutError as error:
-            raise self._silent(method, address, f"no answer within {seconds:g} s") from error
+            raise self._unavailable(method, address, f"no answer within {seconds:g} s") from error
         except (aiohttp.ClientConnectorError, OSError) as error:
-            raise self._silent(method, address, _reason(error)) from error
+            raise self._unavailable(method, address, _reason(error)) from error
         except (aiohttp.ClientError, ValueError) as error:
-            raise self._silent(method, address, f"it broke off ({_reason(error)})") from error
+            raise self._unavailable(method, address, f"incomplete or invalid response ({_reason(error)})") from error
 
-    def _silent(self, method: str, address: Address, reason: str) -> UnavailableError:
+    def _unavailable(self, method: str, address: Address, reason: str) -> UnavailableError:
         return UnavailableError(f"could not call {method} of plugin {self.name} at {address.shown}: {reason}")
 
     @asynccontextmanager
@@ -175,8 +168,8 @@ class _Line:
         self.address, self.session, self.users = address, session, 0
 
 
-class _PatientConnector(aiohttp.UnixConnector):
-    """Waits where the backlog is full. The loop's own connect takes that for a connection, and the call is lost."""
+class _RetryingConnector(aiohttp.UnixConnector):
+    """Retries while the backlog is full. asyncio mistakes that case for a connection, and loses the call."""
 
     async def _create_connection(
         self, req: aiohttp.ClientRequest, traces: object, timeout: aiohttp.ClientTimeout
@@ -187,7 +180,7 @@ class _PatientConnector(aiohttp.UnixConnector):
 
 
 async def _connected(path: str) -> socket.socket:
-    """A connection to the socket there; OSError tells why there is none."""
+    """Connects to a unix socket. Raises OSError."""
     loop = asyncio.get_running_loop()
     end_s = loop.time() + CONNECT_S
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
@@ -198,8 +191,8 @@ async def _connected(path: str) -> socket.socket:
                 return connection
             except BlockingIOError as error:
                 if loop.time() >= end_s:
-                    raise OSError(errno.EAGAIN, f"it took no connection within {CONNECT_S:g} s") from error
-            await asyncio.sleep(KNOCK_S)
+                    raise OSError(errno.EAGAIN, f"the connection was not accepted within {CONNECT_S:g} s") from error
+            await asyncio.sleep(CONNECT_RETRY_S)
     except BaseException:
         connection.close()
         raise
@@ -210,9 +203,9 @@ def _trust(url: str) -> ssl.SSLContext | bool:
 
 
 def _session(address: Address) -> aiohttp.ClientSession:
-    """Its connections are as many as `_places` let through."""
+    """The pool has no limit, because RpcClient already limits concurrent calls."""
     connector = (
-        _PatientConnector(address.socket, limit=0, keepalive_timeout=IDLE_S)
+        _RetryingConnector(address.socket, limit=0, keepalive_timeout=IDLE_S)
         if address.socket
         else aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_S, ssl=_trust(address.url))
     )
@@ -226,8 +219,10 @@ def _session(address: Address) -> aiohttp.ClientSession:
 
 
 async def _read(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
-    """The body, whatever its status and type (infrakit-compat.md 2.1). ValueError: it is too long, or HTTP's own
-    refusal, told with its status."""
+    """The body, whatever its status and content type (infrakit-compat.md 2.1).
+
+    Raises ValueError if it is too long, or is an HTTP error without JSON.
+    """
     body = bytes(await read_within(response, bytes_max))
     if response.status != 200 and not body.lstrip().startswith(b"{"):
         raise ValueError(f"status {response.status}: {_shown(body)}")
@@ -235,12 +230,12 @@ async def _read(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
 
 
 def decoded(name: str, method: str, body: bytes) -> RawJson:
-    """The result in an answer. RpcError: its error; UnavailableError: it is no answer. Init may be in it: not shown."""
+    """The result. Raises RpcError or UnavailableError. An invalid body is not quoted: Init may hold secrets."""
     try:
         return decode_answer(body)
     except ValueError as error:
         raise UnavailableError(
-            f"plugin {name} answered {method} with {len(body)} bytes that are no JSON-RPC"
+            f"plugin {name} answered {method} with {len(body)} bytes that are not JSON-RPC"
         ) from error
 
 
@@ -253,28 +248,28 @@ def _reason(error: Exception) -> str:
     return (isinstance(cause, OSError) and cause.strerror) or str(cause) or type(cause).__name__
 
 
-# --- What a plugin says it is, whichever generation of InfraKit it is from (infrakit-compat.md 2.3, 2.6).
+# --- Handshakes of all InfraKit versions (infrakit-compat.md 2.3, 2.6)
 
 UNNAMED = "."
-"""What later generations call the object without a sub-type."""
+"""The name of the object without a sub-type, in later InfraKit versions."""
 
 Interfaces = Mapping[str, frozenset[str] | None]
-"""The interfaces that a plugin has, and of each the sub-types that there are; None where it does not tell."""
+"""A plugin's interfaces and their sub-types; None if the sub-types are unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class Greeting:
-    """What a plugin said. `mark` is that of the socket it said it on."""
+    """The result of a handshake. `mark` identifies the socket."""
 
     interfaces: Interfaces
     mark: tuple[int, ...]
 
 
 class Peer:
-    """A plugin that is asked what it is before the first call, and again once a call got no answer or another process
-    is at its socket. A failure is never kept (G20): whoever waits meanwhile shares it, the next one asks anew.
+    """A plugin with a cached handshake, which is repeated after an unanswered call or a restart.
 
-    `kind` is the sub-type that is wanted of it (`worker` in `flavor-swarm/worker`), or empty.
+    Concurrent callers share a failed handshake, but the failure is not cached (G20). `kind` is the sub-type (`worker`
+    in `flavor-swarm/worker`), or empty.
     """
 
     def __init__(self, client: RpcClient, kind: str = "") -> None:
@@ -285,12 +280,12 @@ class Peer:
 
     @property
     def name(self) -> str:
-        """As a spec has it."""
+        """The name as written in a spec."""
         return f"{self.client.name}/{self.kind}" if self.kind else self.client.name
 
     async def call(self, interface: str, method: str, params: RawJson) -> RawJson:
-        """The result. NotFoundError: it is another kind of plugin. RpcError, UnavailableError: as RpcClient."""
-        greeting = await self._greeted()
+        """Like RpcClient.call. Also raises NotFoundError if the plugin lacks the interface or sub-type."""
+        greeting = await self._handshake()
         try:
             self._check(greeting.interfaces, interface)
             return await self.client.call(f"{interface}.{method}", params)
@@ -300,15 +295,15 @@ class Peer:
             raise
 
     def _check(self, interfaces: Interfaces, wanted: str) -> None:
-        """Later generations number their interfaces differently and talk alike: the version is not looked at."""
+        """Ignores the version: later InfraKit versions renumber interfaces but stay compatible."""
         if wanted not in interfaces:
             raise NotFoundError(f"Plugin does not support interface {{{wanted} 0.1.0}}")
         kinds = interfaces[wanted]
         if kinds is not None and (self.kind or UNNAMED) not in kinds:
             there = ", ".join(sorted(f"{self.client.name}/{kind}" for kind in kinds)) or "none"
-            raise NotFoundError(f"Plugin not found: {self.name}; there are: {there}")
+            raise NotFoundError(f"Plugin not found: {self.name}; available: {there}")
 
-    async def _greeted(self) -> Greeting:
+    async def _handshake(self) -> Greeting:
         mark = self.client.address.mark
         greeting = self._greeting
         if greeting is not None and greeting.mark == mark:
@@ -331,7 +326,7 @@ class Peer:
             raise
 
     async def _ask(self) -> Interfaces:
-        """The oldest way first: all but the latest generation know one of the first two."""
+        """Tries the oldest handshake first. Only the latest InfraKit lacks both `Implements` methods."""
         for method in ("Plugin.Implements", "Handshake.Implements"):
             named = await self._answer(method)
             if named is not None:
@@ -340,7 +335,7 @@ class Peer:
         return await self._answer("Handshake.Hello") or {}
 
     async def _answer(self, method: str) -> Interfaces | None:
-        """None where the plugin does not know the method."""
+        """None if the plugin lacks the method."""
         try:
             answer = await self.client.call(method, calls.NOTHING)
         except RpcError:
@@ -348,7 +343,7 @@ class Peer:
         try:
             return _objects(answer) if method.endswith("Hello") else _apis(answer)
         except GoDecodeError as error:
-            raise UnavailableError(f"plugin {self.client.name} answered {method} with something else") from error
+            raise UnavailableError(f"plugin {self.client.name} answered {method} with an invalid result") from error
 
 
 def _apis(answer: RawJson) -> Interfaces:

@@ -1,4 +1,8 @@
-"""Serving plugins."""
+"""Serves skep's plugins over InfraKit's JSON-RPC protocol (infrakit-compat.md 2).
+
+Every call gets a response, even after an unexpected exception. Bodies are never logged, because they contain join
+tokens (G21).
+"""
 
 import asyncio
 import secrets
@@ -27,21 +31,21 @@ from skep.model.state import Phase
 from skep.ports import DrainRequest, FlavorPlugin, InstancePlugin
 from skep.specs.go_json import GoDecodeError, GoTypeError, items, kind_of, quoted, written
 
-# --- Bodies of calls, and how much memory they may take.
+# --- Limits on request bodies
 
 BODY_BYTES_MAX = 16 * 1024 * 1024
-"""A machine's Init is some KiB; a cloud takes 16 KiB of it."""
+"""Ample for a machine's Init, which a cloud may limit to 16 KiB."""
 
 COMMAS_MAX = 200_000
-"""Values in one body cost a hundred times their length while they are read, and time in which nobody else is answered:
-four million that fit into 16 MiB took 1.4 GiB and 20 s. A spec has some hundred; commas in texts count as well."""
+"""Limits the number of JSON values: parsing four million in 16 MiB took 1.4 GiB and blocked the server for 20 s. A spec
+has a few hundred. Commas in strings count too."""
 
 HELD_BYTES_MAX = 64 * 1024 * 1024
-"""Bodies of all calls under way: five hundred machines with 128 KiB each."""
+"""Total size of the bodies in progress: 500 machines with 128 KiB each."""
 
 
 class BodyRefusedError(Exception):
-    """A body that is not read to its end, with its HTTP status."""
+    """A body exceeds a limit. `status` is the HTTP status to return."""
 
     def __init__(self, status: int, words: str) -> None:
         self.status = status
@@ -49,20 +53,21 @@ class BodyRefusedError(Exception):
 
 
 class Bodies:
-    """Reads bodies; what it gave counts until its call has ended."""
+    """Reads request bodies. Each counts against the total limit until its call ends."""
 
     def __init__(self) -> None:
         self._held = 0
 
     @asynccontextmanager
     async def read(self, scope: Scope, receive: Receive) -> AsyncIterator[bytes]:
-        """The whole body. BodyRefusedError where it is too large, or where others hold too much already: the rest
-        is let in and forgotten, so that whoever sends it comes to read the answer. ClientDisconnect where it never
-        came whole: nobody is left to be told."""
+        """The whole body. Raises ClientDisconnect if it is incomplete.
+
+        Raises BodyRefusedError over a limit. The rest is then discarded, so that the client can read the response.
+        """
         parts: list[bytes] = []
         taken = 0
         try:
-            _check(_told_length(scope), self._held)
+            _check(_content_length(scope), self._held)
             more = True
             while more:
                 message = await receive()
@@ -90,29 +95,26 @@ def _check(size: int, held: int) -> None:
         raise BodyRefusedError(503, "too many large requests at once: try again in a moment")
 
 
-def _told_length(scope: Scope) -> int:
-    """Content-Length; 0 where there is none. The parser has refused what is no number."""
+def _content_length(scope: Scope) -> int:
+    """Content-Length, or 0 if missing. The parser has already validated it."""
     return next((int(value) for name, value in scope["headers"] if name == b"content-length"), 0)
 
 
-# --- InfraKit's plugin server as an ASGI application: JSON-RPC over POST (infrakit-compat.md 2.1 and 2.2).
-#
-# No connection is closed without an answer: what a handler did not expect becomes an error like any other. Bodies are
-# looked at once and never logged, for they hold join tokens (G21).
+# --- The ASGI application
 
 log = structlog.get_logger()
 
 T = TypeVar("T")
 
-STOPPING = "the plugin is stopping: whether it did what was asked is unknown"
+STOPPING = "the plugin is stopping: the call may or may not have taken effect"
 
 VERSION = "0.1.0"
-"""What InfraKit v0.1.0 asks for, of every interface."""
+"""The interface version that InfraKit v0.1.0 requires."""
 
 
 @dataclass(frozen=True, slots=True)
 class Method(Generic[T]):
-    """One method: how its parameters are read, and what answers them; `answer` gets who asked as well."""
+    """One method. `read` decodes its parameters; `answer` handles them, given the caller's name."""
 
     read: Callable[[RawJson], T]
     answer: Callable[[T, str], Awaitable[RawJson]]
@@ -123,9 +125,9 @@ AnyMethod = Method[Any]
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A plugin's interface: its methods without `Instance.`, and which later versions it passes for (2.6).
+    """An interface, its methods by unqualified name, and the versions that it advertises (2.6).
 
-    implements: those of v0.3.0 to v0.5; hello: master's.
+    `implements` is for InfraKit v0.3.0 to v0.5, and `hello` for master.
     """
 
     name: str
@@ -142,7 +144,7 @@ class _Answer:
 
 
 def rpc_app(*services: Service) -> ASGIApp:
-    """The application that answers for these interfaces, at any path."""
+    """An application that serves these interfaces at any path."""
     return _App({one.name: one.methods for one in (*services, *_handshakes(services))})
 
 
@@ -175,7 +177,7 @@ class _App:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             await _send(send, _refused(scope) or await self._answered(scope, receive))
-        except ClientDisconnect:  # its body did not come whole: nothing was done, and nobody is left to be told
+        except ClientDisconnect:  # incomplete body: nothing was done
             return
 
     async def _answered(self, scope: Scope, receive: Receive) -> _Answer:
@@ -204,13 +206,13 @@ class _App:
         except SkepError as fault:
             log.debug("a call failed", method=name, error=type(fault).__name__)
             return error(id, SERVER_ERROR, _words(fault))
-        except asyncio.CancelledError:  # only the server's end does this, and all that is left to do is to say so
+        except asyncio.CancelledError:  # only shutdown cancels a call
             return error(id, SERVER_ERROR, STOPPING)
-        except Exception as fault:  # the outermost seam: logged with its traceback, never shown
+        except Exception as fault:  # the traceback is logged, never sent
             return error(id, SERVER_ERROR, _incident(fault, name))
 
     def _found(self, name: str) -> AnyMethod:
-        """_RefusedError has gorilla/rpc's words for what is not there."""
+        """Looks up a method. Raises _RefusedError with gorilla/rpc's text."""
         service, _, method = name.partition(".")
         if name.count(".") != 1:
             raise _RefusedError(SERVER_ERROR, f"rpc: service/method request ill-formed: {quoted(name)}")
@@ -228,7 +230,7 @@ class _RefusedError(Exception):
 
 
 def _read(method: Method[T], params: RawJson) -> T:
-    """What the parameters say; _RefusedError has Go's words for what they can't be."""
+    """Decodes parameters. Raises _RefusedError with Go's text."""
     try:
         return _read_either(method, params)
     except GoDecodeError as fault:
@@ -236,7 +238,7 @@ def _read(method: Method[T], params: RawJson) -> T:
 
 
 def _read_either(method: Method[T], params: RawJson) -> T:
-    """An object, or a list of which the first is one: where that fails, the words are those of Go's second try."""
+    """Accepts an object, or an array that starts with one. Like Go, reports the error of the array attempt."""
     if kind_of(params) == "array":
         (first, *_) = (*items(params, "", "[1]interface {}"), NULL)
         return method.read(first)
@@ -247,7 +249,7 @@ def _read_either(method: Method[T], params: RawJson) -> T:
 
 
 def _refused(scope: Scope) -> _Answer | None:
-    """Why this is no call at all, as gorilla/rpc says it; None for one that may be."""
+    """gorilla/rpc's response to a wrong HTTP method or content type; otherwise None."""
     if scope["method"] != "POST":
         return _plain(405, f"rpc: POST method required, received {scope['method']}")
     given = next((value for name, value in scope["headers"] if name == b"content-type"), b"")
@@ -269,17 +271,17 @@ async def _send(send: Send, answer: _Answer) -> None:
 
 
 def _words(fault: SkepError) -> str:
-    """On one line: clients of InfraKit print it as part of one."""
+    """The error on one line, because InfraKit's clients embed it in a line."""
     return "; ".join(map(str, fault.faults)) if isinstance(fault, InvalidError) else str(fault)
 
 
 def _incident(fault: Exception, method: str) -> str:
     incident = secrets.token_hex(4)
     log.error("a call failed", incident=incident, method=method, exc_info=fault)
-    return f"internal error (incident {incident}): a bug in skep; the plugin's log tells more under this ID"
+    return f"internal error (incident {incident}): a bug in skep; search the plugin's log for this ID"
 
 
-# --- skep's plugins as InfraKit's interfaces: each method of infrakit-compat.md 2.4 over one of ports.py.
+# --- The methods of each interface
 
 
 def instance_methods(plugin: InstancePlugin) -> Service:
@@ -293,8 +295,8 @@ def instance_methods(plugin: InstancePlugin) -> Service:
 
     async def provision(spec: InstanceSpec, who: str) -> RawJson:
         instance = await plugin.provision(spec)
-        if not instance:  # InfraKit's group plugin dies of it (G3)
-            raise BugError("the plugin made a machine and gave no ID for it")
+        if not instance:  # InfraKit's group plugin would crash (G3)
+            raise BugError("the plugin created a machine but returned no ID")
         return calls.id_object(instance)
 
     async def destroy(instance: str, who: str) -> RawJson:
@@ -343,7 +345,7 @@ def flavor_methods(plugin: FlavorPlugin) -> Service:
 
 
 async def _advance(phase: Phase) -> None:
-    """Who drains over a socket keeps no ledger here: a drain that is asked again begins again."""
+    """Progress is not recorded for a remote caller, so a repeated drain starts over."""
 
 
 def group_methods(plugin: GroupPlugin) -> Service:
@@ -377,65 +379,64 @@ def group_methods(plugin: GroupPlugin) -> Service:
     return Service("Group", ("0.1.0",), "0.1.1", methods)
 
 
-# --- A plugin's socket: its name is the plugin's, its folder is where plugins are found (infrakit-compat.md 1.5, 2.1).
+# --- The plugin's socket (infrakit-compat.md 1.5, 2.1)
 
 PATIENCE = Patience(idle_s=3600, grace_s=10)
-"""Go's clients keep connections for as long as they live and poll over them; ten seconds is InfraKit's own grace."""
+"""Go clients poll over long-lived connections. The grace period is the same as InfraKit's."""
 
 
 class PluginProtocol(PeerProtocol):
-    """Lets a connection wait for its first request as long as for any later one: Go's clients open some to keep."""
+    """Gives the first request as long as later ones, because Go clients open spare connections."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self._stop_clock()
 
     def on_headers_complete(self) -> None:
-        """An upgrade is refused: the parser takes what follows for another protocol, and the body would be lost."""
+        """Refuses upgrades, because the parser would treat the body as another protocol."""
         upgrade = self.parser.should_upgrade()
         if upgrade:
-            words = "this server speaks HTTP/1.1 alone: leave the header upgrade out"
+            words = "this server supports only HTTP/1.1: omit the Upgrade header"
             self.scope["state"]["refused"] = (501, Problem(words, "Invalid"))
         super().on_headers_complete()
         if upgrade:
             self.cycle.keep_alive = False
 
     def eof_received(self) -> bool:  # type: ignore[override]
-        """Whoever has said all and listens still gets the answer; half a request is told to be one."""
+        """Responds after a half-close if the request is complete, and rejects it otherwise."""
         cycle = self.cycle
         if cycle is not None and not cycle.response_complete and not self._in_body:
             cycle.keep_alive = False
             return True
         if self._deadline is not None:
-            self._refuse(400, Problem("the request ended before it was whole", "Invalid"))
+            self._refuse(400, Problem("the request is incomplete", "Invalid"))
         return False
 
 
 @contextmanager
 def plugin_socket(name: str, folder: Path) -> Iterator[socket.socket]:
-    """The listening socket of the plugin `name`, removed at the end; the folder is made where it is not there.
+    """Listens on `folder/name`, creating the folder if needed, and removes the socket on exit.
 
-    Whoever connects waits until it is served. RefusedError: the name is held, by which process it says (G16), or is
-    no name.
+    Clients wait until serving starts. Raises RefusedError if the name is invalid or another process has it (G16).
     """
     if name in ("", ".", "..") or "/" in name or "\0" in name:
-        raise RefusedError(f"a plugin's name is the name of a file, and {name!r} is none: set --name")
+        raise RefusedError(f"the plugin name {name!r} is not a valid file name: set --name")
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     except OSError as error:
-        raise UnavailableError(f"can't make the folder of plugins {folder}: {error.strerror}") from error
+        raise UnavailableError(f"can't create the plugin directory {folder}: {error.strerror}") from error
     with listen_unix(folder / name, "--name") as listener, removed_at_exit(folder / name):
         yield listener
 
 
 async def answer_on(listener: socket.socket, app: ASGIApp, stop: asyncio.Event, patience: Patience = PATIENCE) -> None:
-    """Answer until `stop`; what is under way then has ten seconds."""
+    """Serves until `stop`, then gives running calls a grace period."""
     await serve_on(listener, app, PluginProtocol, patience, stop)
 
 
 async def serve_plugin(
     name: str, app: ASGIApp, folder: Path, stop: asyncio.Event, patience: Patience = PATIENCE
 ) -> None:
-    """Both: the plugin `name` until `stop`."""
+    """Opens the plugin's socket and serves until `stop`."""
     with plugin_socket(name, folder) as listener:
         await answer_on(listener, app, stop, patience)

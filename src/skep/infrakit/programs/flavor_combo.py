@@ -15,7 +15,7 @@ from skep.settings.folders import plugins_folder
 
 @plugin_command("flavor-combo", "Flavor plugin that chains other flavor plugins.")
 def main(name: str, log: int) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
         plugins = PluginFolder(plugins_folder(os.environ))

@@ -1,5 +1,4 @@
-"""`infrakit-flavor-swarm`: machines that found a Swarm or join it, known by where its managers' engines are
-(infrakit-compat.md 1.1, 4.1)."""
+"""`infrakit-flavor-swarm`: makes machines initialise or join a Swarm (infrakit-compat.md 1.1, 4.1)."""
 
 import asyncio
 import os
@@ -22,8 +21,8 @@ from skep.plugins.flavors.swarm_host import HostCluster, SeenSwarmFile
 from skep.settings.folders import home_or_root
 
 
-class OneForAll(Mapping[str, TlsFiles]):
-    """The same TLS files for every endpoint: those of managers that the Swarm tells of are not known beforehand."""
+class SharedTlsFiles(Mapping[str, TlsFiles]):
+    """The same TLS files for every endpoint, because managers are discovered at run time."""
 
     def __init__(self, files: TlsFiles) -> None:
         self._files = files
@@ -45,19 +44,19 @@ class OneForAll(Mapping[str, TlsFiles]):
     multiple=True,
     default=[DEFAULT_HOST],
     show_default=DEFAULT_HOST,
-    help="Engine of a manager; may be given for several. The others are found where they listen on the same TCP port.",
+    help="Engine of a manager; repeatable. Other managers are discovered if they listen on the same TCP port.",
 )
 @tls_options
 @click.option(
     "--bootstrap",
     default="",
     metavar="LOGICAL_ID",
-    help="The manager that founds the Swarm where there is none yet. Without it none is founded.",
+    help="Manager that initialises the Swarm if none exists. Without this flag, the Swarm must already exist.",
 )
 @click.option(
     "--state-dir",
     type=click.Path(path_type=Path),
-    help="Remembers which Swarm was there, so that it is founded once. [~/.infrakit/skep/NAME]",
+    help="Directory that records the Swarm, so that it is initialised only once.  [default: ~/.infrakit/skep/NAME]",
 )
 def main(
     name: str,
@@ -70,9 +69,9 @@ def main(
     bootstrap: str,
     state_dir: Path | None,
 ) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
     files = tls_files(tlscacert, tlscert, tlskey, tlsverify)
-    tls = OneForAll(files) if files else {}
+    tls = SharedTlsFiles(files) if files else {}
     folder = state_dir or default_folder(f"skep/{name}", "--state-dir")
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
@@ -80,7 +79,7 @@ def main(
         engines = DockerEngines(access=Access(tls, docker_folder(os.environ, home_or_root())))
         stack.push_async_callback(engines.close)
         for host in hosts:
-            engines.engine(host)  # a host that can't be one is told at the start
+            engines.engine(host)  # reject an invalid endpoint at startup
         seen = SeenSwarmFile(folder / "swarm")
         cluster = HostCluster(engines, hosts, clock, bootstrap, seen)
         flavor = SwarmFlavor(cluster, engines, clock, fetch=UrlFetch(), lenient=True)

@@ -11,9 +11,9 @@ from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.plugins.flavors.vanilla import VanillaFlavor
 
 
-@plugin_command("flavor-vanilla", "Flavor plugin that gives each machine the Init and tags that were written.")
+@plugin_command("flavor-vanilla", "Flavor plugin that gives each machine the Init and tags from the spec.")
 def main(name: str, log: int) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
         return rpc_app(flavor_methods(VanillaFlavor(UrlFetch(), lenient=True)))

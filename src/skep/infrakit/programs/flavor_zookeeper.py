@@ -12,7 +12,7 @@ from skep.plugins.flavors.zookeeper import ZookeeperFlavor
 
 @plugin_command("flavor-zookeeper", "Flavor plugin that makes the machines of a group a ZooKeeper ensemble.")
 def main(name: str, log: int) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
         return rpc_app(flavor_methods(ZookeeperFlavor(lenient=True)))

@@ -1,7 +1,7 @@
-"""`infrakit-group-default`: groups of instances, by the core that serves skep's users (infrakit-compat.md 1.1, 3).
+"""`infrakit-group-default`: skep's control plane as a group plugin (infrakit-compat.md 1.1, 3).
 
-Its plugins are the sockets in the folder of plugins; it needs no Docker Engine. Groups are kept in a folder of its own
-and go on after a restart, unless somebody else keeps them (infrakit-compat.md 3.9: `group-stateless` of a manager).
+It uses the plugins in the plugin directory and needs no Docker Engine. It stores its groups across restarts, unless it
+runs as `group-stateless` behind a manager (infrakit-compat.md 3.9).
 """
 
 import asyncio
@@ -33,56 +33,56 @@ from skep.store.memory import MemoryStore
 from skep.store.sqlite import SqliteStore
 
 STATELESS = "group-stateless"
-"""The name under which a manager looks for a group plugin that keeps nothing."""
+"""The default name of a manager's backend, which stores nothing."""
 
 
 class NoEngines:
-    """Implements ports.Engines: flavors and instance plugins are programs of their own, and know engines themselves."""
+    """A stub for ports.Engines: only the external plugins talk to engines."""
 
     def engine(self, endpoint: str) -> Engine:
-        raise BugError(f"the group plugin has no business with the engine {endpoint}")
+        raise BugError(f"the group plugin must not use the engine {endpoint}")
 
 
 class NoSecrets:
-    """Implements ports.Secrets: nobody is shown a spec with hidden values here."""
+    """A stub for ports.Secrets: this program never redacts specs."""
 
     def keyed_hash(self, value: str) -> str:
         raise BugError("the group plugin keeps no workloads")
 
 
-@plugin_command("group", "Group plugin: keeps groups of instances at their size, and moves them to new specs.")
+@plugin_command("group", "Group plugin that keeps each group at its size and rolls out spec changes.")
 @click.option(
     "--poll-interval",
     type=Duration(),
     default="10s",
     show_default=True,
     envvar="INFRAKIT_GROUP_POLL_INTERVAL",
-    help="How often the instances of a group are looked at while nothing is known to have happened.",
+    help="How often to check the instances of an idle group.",
 )
 @click.option(
     "--store",
     type=click.Choice(["sqlite", "none"]),
     default=None,
-    help=f"Whether groups are kept over a restart. [sqlite; none under the name {STATELESS}]",
+    help=f"Where to store groups across restarts.  [default: sqlite; none if --name is {STATELESS}]",
 )
 @click.option(
     "--state-dir",
     type=click.Path(path_type=Path),
     default=None,
-    help="Folder of the store, one for each program. [~/.infrakit/skep/NAME]",
+    help="State directory. Each process needs its own.  [default: ~/.infrakit/skep/NAME]",
 )
 @click.option(
     "--max-parallel",
     type=click.IntRange(0, BURST_MAX, clamp=True),
     default=0,
     envvar="INFRAKIT_GROUP_MAX_PARALLEL_NUM",
-    help=f"Instances of one group that are created or destroyed at once; 0 is as many as may be, {BURST_MAX}. [0]",
+    help=f"Instances per group to create or destroy at once; 0 means the maximum, {BURST_MAX}.  [default: 0]",
 )
 @click.option(
     "--self-logical-id",
     default="",
     envvar="INFRAKIT_GROUP_SELF_LOGICAL_ID",
-    help="Logical ID of the instance that this program runs on: it goes only when its whole group is destroyed.",
+    help="Logical ID of the instance that this program runs on. It is destroyed only with its whole group.",
 )
 def main(
     name: str,
@@ -93,7 +93,7 @@ def main(
     max_parallel: int,
     self_logical_id: str,
 ) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
     keeps = store == "sqlite" or (store is None and name != STATELESS)
     folder = state_dir or default_folder(f"skep/{name}", "--state-dir")
     options = replace(_options(poll_interval, max_parallel or BURST_MAX), own_machine=self_logical_id)
@@ -134,7 +134,7 @@ def _world(store: Store, plugins: Plugins, clock: Clock) -> World:
 
 @asynccontextmanager
 async def _running(core: Core, holder: str) -> AsyncIterator[None]:
-    """The core, from when it takes requests on. What ends it ends the program."""
+    """Runs the control plane and waits until it is ready. If it fails, the program exits."""
     async with asyncio.TaskGroup() as group:
         task = group.create_task(core.run(holder), name="core")
         await core.ready.wait()

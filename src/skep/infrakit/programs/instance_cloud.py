@@ -20,10 +20,10 @@ from skep.plugins.cloud.instances import CloudInstances
     "--credentials",
     "file",
     type=click.Path(path_type=Path),
-    help="JSON file, chmod 600, of provider to arguments; SKEP_CLOUD_PROVIDER_ARGUMENT wins over it.",
+    help="JSON file (mode 0600) with each provider's credentials. SKEP_CLOUD_PROVIDER_ARGUMENT variables override it.",
 )
 def main(name: str, log: int, file: Path | None) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
         clock = SystemClock()

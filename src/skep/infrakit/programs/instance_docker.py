@@ -23,16 +23,16 @@ PULL_TIMEOUT_S = 5.0
 
 
 @plugin_command("instance-docker", "Instance plugin whose machines are containers with a Docker Engine.")
-@click.option("--host", default="", help="Engine that machines are made on.  [default: as docker's own client]")
+@click.option("--host", default="", help="Engine to create machines on.  [default: same as the Docker CLI]")
 @click.option("--controller", default="", help="Owner of the machines, in their names and labels.  [default: --name]")
 @click.option(
     "--state-dir",
     type=click.Path(path_type=Path),
-    help="Folder of the machines' sockets; about 80 characters at most.  [default: ~/.infrakit/skep/NAME]",
+    help="Directory for the machines' sockets. Keep its path under 80 characters.  [default: ~/.infrakit/skep/NAME]",
 )
-@click.option("--image", default="", help="Image that machines run.  [default: found or built]")
+@click.option("--image", default="", help="Image that machines run.  [default: pulled or built]")
 def main(name: str, log: int, host: str, controller: str, state_dir: Path | None, image: str) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
     folder = (state_dir or default_folder(f"skep/{name}", "--state-dir")).absolute()
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:

@@ -14,10 +14,14 @@ from skep.plugins.file import FileInstances
 
 @plugin_command("instance-file", "Instance plugin that writes a file for each instance.")
 @click.option(
-    "--dir", "folder", type=click.Path(path_type=Path), default=temporary_folder, help="Folder of the files. [$TMPDIR]"
+    "--dir",
+    "folder",
+    type=click.Path(path_type=Path),
+    default=temporary_folder,
+    help="Directory for the instance files.  [default: $TMPDIR]",
 )
 def main(name: str, log: int, folder: Path) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
         return rpc_app(instance_methods(FileInstances(folder)))

@@ -16,18 +16,18 @@ from skep.plugins.terraform.instances import TerraformInstances
 from skep.plugins.terraform.program import find_program
 
 
-@plugin_command("instance-terraform", "Instance plugin for all that Terraform or OpenTofu can make.")
+@plugin_command("instance-terraform", "Instance plugin that creates machines with Terraform or OpenTofu.")
 @click.option(
     "--dir",
     "folder",
     type=click.Path(path_type=Path),
     default=None,
-    help="Folder of the machines' files and of your own: providers, backend, networks.  "
+    help="Directory for the machines' files and your own configuration (providers, backend, networks).  "
     "[default: ~/.infrakit/terraform]",
 )
 @click.option("--program", default="", help="Program to run.  [default: terraform, else tofu, on the PATH]")
 def main(name: str, log: int, folder: Path | None, program: str) -> None:
-    """Serve it until stopped. Machines that lie where the default was before, in $TMPDIR, are taken along."""
+    """Serve until stopped. Migrates machines from the former default directory, $TMPDIR."""
     place = (folder or default_folder("terraform", "--dir")).absolute()
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:

@@ -1,4 +1,4 @@
-"""`infrakit-instance-vagrant`: machines by Vagrant, on whatever it can drive (infrakit-compat.md 1.1, 5.1)."""
+"""`infrakit-instance-vagrant`: machines on any Vagrant provider (infrakit-compat.md 1.1, 5.1)."""
 
 import asyncio
 import os
@@ -23,18 +23,17 @@ from skep.plugins.vagrant.process import Vagrant, find_vagrant
     "folder",
     type=click.Path(path_type=Path),
     default=Path(),
-    help="Folder of the machines, one folder for each.  [default: the current directory]",
+    help="Directory with one subdirectory per machine.  [default: the current directory]",
 )
 @click.option(
     "--template",
     type=click.Path(path_type=Path),
     default=None,
-    help="Vagrantfile of all machines as a Jinja2 template. It may use Properties.Box and whatever else a group's "
-    "properties hold, NetworkOptions (what follows the private_network), LogicalID, Tags, and ruby(value), which "
-    "quotes a value for Ruby.",
+    help="Jinja2 template for each machine's Vagrantfile. It can use Properties (such as Properties.Box), "
+    "NetworkOptions (the arguments of private_network), LogicalID, Tags, and ruby(value) to quote a value for Ruby.",
 )
 def main(name: str, log: int, folder: Path, template: Path | None) -> None:
-    """Serve it until stopped. Vagrant has this program's environment: VAGRANT_DEFAULT_PROVIDER and the like work."""
+    """Serve until stopped. Vagrant inherits the environment, such as VAGRANT_DEFAULT_PROVIDER."""
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
         vagrant = Vagrant(find_vagrant(os.environ))

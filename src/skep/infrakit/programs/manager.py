@@ -1,5 +1,4 @@
-"""`infrakit-manager`: the group plugin that remembers, and that acts on one host of several (infrakit-compat.md 1.1,
-1.4, 3.9)."""
+"""`infrakit-manager`: a group plugin that stores groups and acts on the leader (infrakit-compat.md 1.1, 1.4, 3.9)."""
 
 import asyncio
 import os
@@ -36,13 +35,13 @@ from skep.model.errors import Fault, InvalidError
 from skep.settings.folders import home_or_root, plugins_folder
 
 Backing = Callable[[AsyncExitStack], tuple[Leadership, GroupStore]]
-"""Builds what a mode brings; what must be closed goes onto the stack."""
+"""Builds a mode's leadership and store, and registers their cleanup on the stack."""
 
 
 def _common_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Flags that stand before the mode or after it."""
+    """Flags that are accepted before or after the mode."""
     proxy = click.option(
-        "--proxy-for-group", default="group-stateless", show_default=True, help="Group plugin that does the work."
+        "--proxy-for-group", default="group-stateless", show_default=True, help="Group plugin to forward calls to."
     )
     return name_option("group")(proxy(log_option()(command)))
 
@@ -63,32 +62,32 @@ def _poll_option(command: Callable[..., Any]) -> Callable[..., Any]:
         type=Duration(),
         default="5s",
         show_default=True,
-        help="How often to look who leads, and whether all groups are looked after.",
+        help="How often to check the leader and reconcile the stored groups.",
     )(command)
 
 
 @click.group(
     cls=ProgramGroup,
     name="infrakit-manager",
-    help="Group plugin that remembers what was committed to another one, and lets it act where this one leads.",
+    help="Group plugin that stores committed groups. The leader forwards them to another group plugin.",
     context_settings=SETTINGS,
 )
 @_common_options
 def main(**_: Any) -> None:
-    """What the modes have in common is read by them."""
+    """The subcommands read the common flags."""
 
 
 main.add_command(version_command())
 
 
-@main.command("os", help="Files say who leads and keep the groups.")
+@main.command("os", help="Read the leader from a file, and store groups in a directory.")
 @click.option(
     "--leader-file",
     type=click.Path(path_type=Path),
     envvar="INFRAKIT_LEADER_FILE",
     default=lambda: default_folder("leader", "--leader-file"),
     show_default="~/.infrakit/leader",
-    help="File with the name of the manager that leads.  [env: INFRAKIT_LEADER_FILE]",
+    help="File with the name of the leader.  [env: INFRAKIT_LEADER_FILE]",
 )
 @click.option(
     "--store-dir",
@@ -96,18 +95,18 @@ main.add_command(version_command())
     envvar="INFRAKIT_STORE_DIR",
     default=lambda: default_folder("configs", "--store-dir"),
     show_default="~/.infrakit/configs",
-    help="Folder of global.config, which keeps the groups.  [env: INFRAKIT_STORE_DIR]",
+    help="Directory for global.config, which stores the groups.  [env: INFRAKIT_STORE_DIR]",
 )
 @_poll_option
 @_common_options
 @click.pass_context
 def os_mode(context: click.Context, /, leader_file: Path, store_dir: Path, poll_interval_s: float, **_: Any) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
     name = _given(context, "name")
     _serve(context, poll_interval_s, lambda stack: (FileLeadership(leader_file, name), FileGroupStore(store_dir)))
 
 
-@main.command("swarm", help="Swarm's raft says who leads and keeps the groups.")
+@main.command("swarm", help="Follow the Swarm's leader, and store groups in the Swarm.")
 @click.option("--host", default=DEFAULT_HOST, show_default=True, help="Engine of this host, a manager of the Swarm.")
 @tls_options
 @_poll_option
@@ -124,7 +123,7 @@ def swarm_mode(
     poll_interval_s: float,
     **_: Any,
 ) -> None:
-    """Serve it until stopped."""
+    """Serve until stopped."""
     files = tls_files(tlscacert, tlscert, tlskey, tlsverify)
 
     def backing(stack: AsyncExitStack) -> tuple[Leadership, GroupStore]:
@@ -148,7 +147,7 @@ def _serve(context: click.Context, poll_interval_s: float, backing: Backing) -> 
         stack.push_async_callback(plugins.close)
         manager = Manager(plugins.group(plugin), plugin, *backing(stack), SystemClock(), poll_interval_s)
         running = asyncio.create_task(manager.run())
-        running.add_done_callback(lambda _: stop.set())  # nobody would look after the groups
+        running.add_done_callback(lambda _: stop.set())  # exit if polling ends
         stack.push_async_callback(_end, running)
         return rpc_app(group_methods(manager))
 

@@ -1,4 +1,4 @@
-"""What all executables share."""
+"""Flags, logging, signals and exit codes shared by all plugin programs (infrakit-compat.md 1.1)."""
 
 import asyncio
 import gc
@@ -22,32 +22,30 @@ from skep.model.errors import RefusedError, SkepError
 from skep.settings.folders import home_folder, plugins_folder
 from skep.specs.fields import duration_s
 
-# --- What all executables have in common: flags, log, signals, and how they end (infrakit-compat.md 1.1).
-
 log = structlog.get_logger()
 
 LEVELS = ("critical", "critical", "error", "warning", "info", "debug")
 """Go's panic, fatal, error, warn, info and debug, by their numbers."""
 
 Serve = Callable[[AsyncExitStack, asyncio.Event], Awaitable[ASGIApp]]
-"""Builds what is served: what must be closed goes onto the stack; the event tells when the program stops."""
+"""Builds the application and registers its cleanup on the stack. The event is set when the program stops."""
 
 Main = Callable[..., None]
 
 SETTINGS = {"max_content_width": 100, "help_option_names": ["-h", "--help"]}
-"""Of Click, for all programs; InfraKit's know `-h` too."""
+"""Click settings. InfraKit's programs also accept `-h`."""
 
 
 class ProgramGroup(click.Group):
-    """A program whose mistakes of usage end with 1, as InfraKit's do."""
+    """A program that exits with 1 on usage errors, as InfraKit's do."""
 
     def make_context(self, *args: Any, **options: Any) -> click.Context:
-        """As Click's own."""
+        """Parses the program's flags."""
         with _ending_with_one():
             return super().make_context(*args, **options)
 
     def invoke(self, ctx: click.Context) -> Any:
-        """As Click's own, which reads the flags of subcommands here."""
+        """Parses and runs the subcommand."""
         with _ending_with_one():
             return super().invoke(ctx)
 
@@ -62,21 +60,18 @@ def _ending_with_one() -> Iterator[None]:
 
 
 def name_option(default: str) -> Callable[[Main], Main]:
-    """`--name`: the socket's."""
-    return click.option("--name", default=default, show_default=True, help="Plugin name: that of its socket.")
+    """`--name`: the name of the socket."""
+    return click.option("--name", default=default, show_default=True, help="Name of the plugin and its socket.")
 
 
 def log_option() -> Callable[[Main], Main]:
-    """`--log`: 0 to 5; what lies outside becomes the nearest."""
-    levels = "0 is panic, 1 fatal, 2 error, 3 warn, 4 info, 5 debug."
+    """`--log`: clamped to the range 0 to 5."""
+    levels = "Log level: 0 panic, 1 fatal, 2 error, 3 warn, 4 info, 5 debug."
     return click.option("--log", type=click.IntRange(0, 5, clamp=True), default=4, show_default="4", help=levels)
 
 
 def plugin_command(default_name: str, summary: str) -> Callable[[Main], ProgramGroup]:
-    """Makes a program of a function that takes `name`, `log` and the options of its own.
-
-    It also has `version` and `--help`.
-    """
+    """Turns a function of `name`, `log` and its own options into a program with `version` and `--help`."""
 
     def decorated(main: Main) -> ProgramGroup:
         make = click.group(
@@ -111,7 +106,7 @@ def temporary_folder() -> str:
 
 
 def default_folder(name: str, instead: str) -> Path:
-    """`~/.infrakit/NAME`. ClickException where this user has no home: the flag `instead` is to be given."""
+    """`~/.infrakit/NAME`. Without a home directory, raises a ClickException that suggests the flag `instead`."""
     try:
         return home_folder(instead) / ".infrakit" / name
     except RefusedError as error:
@@ -129,29 +124,29 @@ def version_command() -> click.Command:
 
 
 def run(name: str, level: int, serve: Serve) -> None:
-    """Serve the plugin `name` until SIGINT or SIGTERM. Whatever SkepError stands in the way is told, and ends with 1.
+    """Serves the plugin until SIGINT or SIGTERM. On failure, prints the error and exits with 1.
 
-    The name is taken before anything is built: a second program of that name changes nothing.
+    The socket is claimed first, so that a second program with the same name changes nothing.
     """
     configure(LEVELS[level], "console")
     try:
         asyncio.run(_run(name, serve))
-    except Exception as error:  # the outermost seam: told in a line each, with the place at --log 5 alone
+    except Exception as error:  # the traceback is shown only with --log 5
         log.debug("ended", exc_info=error)
         for text in _texts(error):
             click.echo(f"{Path(sys.argv[0]).name}: {text}", err=True)
         raise SystemExit(1) from None
-    # All is closed. Without this the interpreter searches everything for garbage on its way out.
+    # Everything is closed. Skip the garbage collection at exit.
     gc.freeze()
 
 
 def _texts(error: BaseException) -> list[str]:
-    """What ended it, for a group all of it."""
+    """One message per error, flattening exception groups."""
     if isinstance(error, BaseExceptionGroup):
         return [text for one in error.exceptions for text in _texts(one)]
     if isinstance(error, SkepError):
         return [str(error)]
-    return [f"internal error ({type(error).__name__}): a bug in skep; --log 5 shows where"]
+    return [f"internal error ({type(error).__name__}): a bug in skep; --log 5 shows the traceback"]
 
 
 async def _run(name: str, serve: Serve) -> None:
@@ -168,17 +163,19 @@ async def _run(name: str, serve: Serve) -> None:
     log.info("stopped", plugin=name)
 
 
-# --- The flags with which InfraKit's programs name a Docker Engine and the TLS files for it (infrakit-compat.md 1.1).
+# --- Engine and TLS flags
 
 DEFAULT_HOST = "unix:///var/run/docker.sock"
 
 
 def tls_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """`--tlscacert`, `--tlscert`, `--tlskey` and `--tlsverify`, as what `tls_files` takes."""
+    """Adds `--tlscacert`, `--tlscert`, `--tlskey` and `--tlsverify`, the arguments of `tls_files`."""
     options = [
-        click.option("--tlscacert", default="", help="Trust engines that this CA signed. Any of these asks for TLS."),
-        click.option("--tlscert", default="", help="Client's certificate."),
-        click.option("--tlskey", default="", help="Its key."),
+        click.option(
+            "--tlscacert", default="", help="CA that signed the engine's certificate. Any TLS file enables TLS."
+        ),
+        click.option("--tlscert", default="", help="Client certificate."),
+        click.option("--tlskey", default="", help="Private key for --tlscert."),
         click.option(
             "--tlsverify",
             type=bool,
@@ -186,7 +183,7 @@ def tls_options(command: Callable[..., Any]) -> Callable[..., Any]:
             flag_value=True,
             default=True,
             show_default="true",
-            help="True to verify the engine's certificate; --tlsverify=false to take any.",
+            help="Verify the engine's certificate. Disable with --tlsverify=false.",
         ),
     ]
     for option in reversed(options):
@@ -195,29 +192,29 @@ def tls_options(command: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def tls_files(tlscacert: str, tlscert: str, tlskey: str, tlsverify: bool) -> TlsFiles | None:
-    """None where no file was named: no TLS, then."""
+    """None, meaning no TLS, if no file was given."""
     if not (tlscacert or tlscert or tlskey):
         return None
     return TlsFiles(tlscacert, tlscert, tlskey, tlsverify)
 
 
-# --- Durations as Go's flags take them.
+# --- Durations
 
 
 class Duration(click.ParamType[float]):
-    """Seconds of `10s`, `1m30s`, `500ms`; at least 10 ms, so that nothing runs without a pause."""
+    """A Go duration (`10s`, `1m30s`, `500ms`) in seconds. The minimum of 10 ms prevents busy loops."""
 
     name = "duration"
     min_s = 0.01
 
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> float:
-        """As Click asks for it."""
+        """Parses the flag's value."""
         if isinstance(value, float):
             return value
         try:
             seconds = duration_s(str(value))
         except ValueError:
-            self.fail(f"{value!r} is no duration such as 10s, 1m30s or 500ms", param, ctx)
+            self.fail(f"{value!r} is not a duration such as 10s, 1m30s or 500ms", param, ctx)
         assert isinstance(seconds, float)
         if seconds < self.min_s:
             self.fail(f"{value!r} is less than 10ms", param, ctx)
