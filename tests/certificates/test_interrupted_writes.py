@@ -21,7 +21,7 @@ def folder(tmp_path: Path) -> CertificateFolder:
 KILLED_AS_IT_WRITES = """
 import resource, signal, sys
 from pathlib import Path
-from skep.adapters.certificate_folder import CertificateFolder
+from skep.certificates.folder import CertificateFolder
 from tests.certificates.samples import NOW_S, client
 signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
 resource.setrlimit(resource.RLIMIT_CORE, (0, 0))

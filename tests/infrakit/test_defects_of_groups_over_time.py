@@ -224,7 +224,7 @@ def test_g18_a_destroy_survives_a_failed_delete_and_a_restart() -> None:
             await site.commit(3)
             await site.converged()
             site.instances.stuck = {"i-002"}
-            told = "^1 instances of group 'g' could not be destroyed yet and are tried again: i-002: i-002 is locked$"
+            told = "^1 instances of group 'g' could not be destroyed yet and will be retried: i-002: i-002 is locked$"
             for _ in range(2):
                 with pytest.raises(RejectedError, match=told):
                     await site.groups.destroy("g")

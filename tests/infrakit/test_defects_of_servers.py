@@ -33,7 +33,7 @@ def test_g03_a_machine_without_an_id_is_an_error(made: str | None, tmp_path: Pat
     with plugin_running(rpc_app(instance_methods(InstancesDouble(provision=made))), tmp_path) as server:
         answer = server.call("Instance.Provision", {"Spec": {}})
     assert "result" not in json.loads(answer.body)
-    assert answer.error == (-32000, "the plugin made a machine and gave no ID for it")
+    assert answer.error == (-32000, "the plugin created a machine but returned no ID")
 
 
 # --- G16: a socket left by SIGKILL, a missing folder, or a taken name is a nil-pointer panic ------------------------

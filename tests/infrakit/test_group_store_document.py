@@ -119,7 +119,7 @@ def test_a_group_that_makes_no_sense_harms_no_other_and_is_kept(entry: str) -> N
     "text", [b"", b"{", b"[]", b'"x"', b'{"Groups":[]}', b'{"Groups":{"a":}}', b"\xff\xfe", b"{}x"]
 )
 def test_what_is_no_document_is_refused_and_not_shown(text: bytes) -> None:
-    with pytest.raises(InvalidError, match=r"^global\.config holds no document of groups: .*; mend it, or remove it"):
+    with pytest.raises(InvalidError, match=r"^global\.config is not a valid group document: .*; fix it, or remove it"):
         read_document(text, "global.config")
 
 

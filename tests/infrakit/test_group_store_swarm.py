@@ -131,7 +131,7 @@ class Overtaken(FakeEngine):
 def test_who_is_always_overtaken_gives_up() -> None:
     async def check(bed: Bed) -> None:
         assert isinstance(bed.manager, FakeEngine)
-        with pytest.raises(UnavailableError, match="was changed by somebody else 10 times meanwhile"):
+        with pytest.raises(UnavailableError, match="another client changed the Swarm 10 times in a row"):
             await _put(Overtaken(bed.manager._net, bed.manager.endpoint), "a")
         assert LABEL not in (await bed.manager.swarm_labels()).labels
 
@@ -143,7 +143,7 @@ def test_what_a_swarm_does_not_take_is_refused_before_it_is_written() -> None:
         await _put(bed.manager, "a")
         noise = base64.b64encode(random.Random(1).randbytes(LABEL_BYTES_MAX)).decode()
         big = CommittedGroup("big", RawJson(json.dumps({"noise": noise}).encode()))
-        with pytest.raises(RefusedError, match=f"bytes, and {LABEL_BYTES_MAX} are what a Swarm takes: nothing"):
+        with pytest.raises(RefusedError, match=f"bytes, but the limit is {LABEL_BYTES_MAX}: nothing"):
             await SwarmGroupStore(bed.manager).change(lambda document: document.committed(big, "g"))
         assert set((await SwarmGroupStore(bed.manager).load()).groups) == {"a"}
 
@@ -164,7 +164,7 @@ def test_what_a_swarm_does_not_take_is_refused_before_it_is_written() -> None:
 def test_a_label_of_somebody_else_is_told_and_left_as_it_is(label: str) -> None:
     async def check(bed: Bed) -> None:
         await _set_label(bed.manager, label)
-        with pytest.raises(InvalidError, match="the label of the Swarm that keeps the groups"):
+        with pytest.raises(InvalidError, match="the Swarm label that stores the groups"):
             await _put(bed.manager, "a")
         assert (await bed.manager.swarm_labels()).labels == {LABEL: label}
 

@@ -120,9 +120,9 @@ def test_who_does_not_lead_names_the_leader_and_does_nothing(what: str) -> None:
         await site.backend().commit(group("a"), pretend=False)
         with pytest.raises(RefusedError) as caught:
             await ASKED[what](site.idle_manager())
-        assert str(caught.value) == f"not-a-leader: can't {what} here; bravo leads: ask there"
+        assert str(caught.value) == f"not-a-leader: can't {what} here; use the leader, bravo"
         site.throne.leader = ""
-        with pytest.raises(RefusedError, match="nobody leads now"):
+        with pytest.raises(RefusedError, match="there is no leader"):
             await ASKED[what](site.idle_manager())
         assert site.store.document == before
         assert site.backend().calls == ["commit a"]
@@ -260,7 +260,9 @@ def test_a_commit_that_a_plugin_loses_after_the_pretence_is_tried_again() -> Non
         site = Site()
         site.backend().refuse["commit a"] = UnavailableError("flavor-vanilla does not answer")
         async with site.manager() as manager:
-            with pytest.raises(UnavailableError, match="'a' is stored, and goes on being tried: flavor-vanilla does"):
+            with pytest.raises(
+                UnavailableError, match="'a' is stored, but the commit failed and will be retried: flavor-vanilla does"
+            ):
                 await manager.commit(group("a"), pretend=False)
             with pytest.raises(NotFoundError, match=r"^Group 'a' is not being watched: flavor-vanilla does not answer"):
                 await manager.describe("a")

@@ -64,7 +64,7 @@ def test_the_next_leader_goes_on_destroying_and_makes_nothing_for_it() -> None:
             await asyncio.sleep(1)
             site.cloud.machines["a"], made = 2, site.cloud.made["a"]  # some are gone
             site.throne.leader = "bravo"
-            with pytest.raises(UnavailableError, match="another manager leads and goes on with it"):
+            with pytest.raises(UnavailableError, match="a new leader took over"):
                 await destroying
             await site.until_forgotten("a")
             assert site.cloud.machines["a"] == 0
@@ -310,7 +310,7 @@ def test_the_steps_of_the_crashes_reach_from_nothing_to_all() -> None:
 
 @pytest.mark.parametrize(
     "error",
-    [InvalidError([Fault("global.config holds no document of groups")]), UnavailableError("the disk is away")],
+    [InvalidError([Fault("global.config is not a valid group document")]), UnavailableError("the disk is away")],
 )
 def test_a_document_that_can_not_be_read_is_told_and_nothing_is_done(error: SkepError) -> None:
     class Broken(FakeGroupStore):

@@ -203,7 +203,7 @@ async def test_an_object_that_a_plugin_lacks_is_told_with_those_that_it_has(
     tmp_path: Path, folder: PluginFolder, name: str
 ) -> None:
     async with listening(PluginDouble(SUBTYPED), tmp_path / "p"):
-        with pytest.raises(NotFoundError, match=rf"^Plugin not found: {name}; there are: p/compute, p/disk$"):
+        with pytest.raises(NotFoundError, match=rf"^Plugin not found: {name}; available: p/compute, p/disk$"):
             await folder.instance(name).validate(RawJson(b"{}"))
 
 

@@ -81,7 +81,7 @@ def test_an_upgrade_is_refused_in_words(plugin: PluginServer, instances: Instanc
     """What follows it is no body to the parser, so the call can't be carried out."""
     answer = plugin.post(CALL, Upgrade="h2c", Connection="Upgrade")
     assert answer.status == 501
-    assert b"leave the header upgrade out" in answer.body
+    assert b"omit the Upgrade header" in answer.body
     assert instances.asked == []
 
 
@@ -298,7 +298,7 @@ def test_what_takes_longer_than_the_grace_is_told_so(instances: InstancesDouble,
             assert begun.wait(10)
         assert waiting.result(10).error == (
             -32000,
-            "the plugin is stopping: whether it did what was asked is unknown",
+            "the plugin is stopping: the call may or may not have taken effect",
         )
 
 

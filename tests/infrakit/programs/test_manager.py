@@ -86,7 +86,7 @@ async def test_groups_outlive_their_host_and_the_destroyed_stay_gone(hosts: Host
     hosts.elect("alpha")
     assert await alpha.commit(group("cattle", 3), pretend=False) == "Managing 3 instances"
     assert await alpha.commit(group("pets", 1), pretend=True) == "Managing 1 instances"
-    with pytest.raises(RejectedError, match=r"^not-a-leader: can't commit group 'pets' here; alpha leads: ask there$"):
+    with pytest.raises(RejectedError, match=r"^not-a-leader: can't commit group 'pets' here; use the leader, alpha$"):
         await bravo.commit(group("pets", 1), pretend=False)
     with pytest.raises(RejectedError, match="not-a-leader"):
         await bravo.destroy("cattle")
@@ -155,7 +155,7 @@ def test_what_is_no_mode_or_no_flag_is_told_with_the_usage(flags: list[str]) -> 
     ("mode", "told"),
     [
         ("os", ["~/.infrakit/leader", "~/.infrakit/configs", "INFRAKIT_LEADER_FILE", "INFRAKIT_STORE_DIR"]),
-        ("swarm", ["unix:///var/run/docker.sock", "True to verify the engine's certificate"]),
+        ("swarm", ["unix:///var/run/docker.sock", "Verify the engine's certificate"]),
     ],
 )
 def test_help_tells_the_defaults(mode: str, told: list[str]) -> None:

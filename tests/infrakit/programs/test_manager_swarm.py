@@ -163,7 +163,7 @@ async def test_a_label_of_the_largest_size_is_kept_and_the_swarms_spec_with_it(
         await store.change(lambda document: document.committed(biggest, "g"))
         assert LABEL_BYTES_MAX * 0.9 < len((await engine.swarm_labels()).labels["infrakit"]) <= LABEL_BYTES_MAX
         assert json.loads((await store.load()).groups["noise"].group.properties) == json.loads(biggest.properties)
-        with pytest.raises(RefusedError, match="bytes, and"):
+        with pytest.raises(RefusedError, match="bytes, but the limit"):
             await store.change(lambda document: document.committed(_noise(LABEL_BYTES_MAX + 20_000), "g"))
         await store.change(lambda document: document.without("noise"))
         assert await _swarm_spec(engine) == before

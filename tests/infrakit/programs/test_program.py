@@ -191,8 +191,8 @@ def test_a_name_that_is_held_is_refused_in_one_line(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("flags", "words"),
     [
-        (("--name", "../out"), "a plugin's name is the name of a file, and '../out' is none: set --name"),
-        (("--name", ""), "a plugin's name is the name of a file, and '' is none: set --name"),
+        (("--name", "../out"), "the plugin name '../out' is not a valid file name: set --name"),
+        (("--name", ""), "the plugin name '' is not a valid file name: set --name"),
         (("--name", "x" * 120), "is longer than a socket's path may be (107 bytes): set --name"),
     ],
 )
@@ -208,7 +208,7 @@ def test_a_folder_that_can_not_be_made_is_told(tmp_path: Path) -> None:
     ended = _run(tmp_path)
     assert ended.returncode == 1
     assert ended.stderr == (
-        f"instance_file.py: can't make the folder of plugins {tmp_path}/.infrakit/plugins: Not a directory\n"
+        f"instance_file.py: can't create the plugin directory {tmp_path}/.infrakit/plugins: Not a directory\n"
     )
 
 
@@ -231,7 +231,7 @@ run("x", {level}, serve)
             "ExceptionGroup('', [RefusedError('one'), ExceptionGroup('', [UnavailableError('two')])])",
             ["-c: one", "-c: two"],
         ),
-        ("RuntimeError('x')", ["-c: internal error (RuntimeError): a bug in skep; --log 5 shows where"]),
+        ("RuntimeError('x')", ["-c: internal error (RuntimeError): a bug in skep; --log 5 shows the traceback"]),
     ],
 )
 def test_what_ends_it_is_told_without_a_traceback(tmp_path: Path, error: str, lines: list[str]) -> None:

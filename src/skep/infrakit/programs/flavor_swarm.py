@@ -51,7 +51,7 @@ class SharedTlsFiles(Mapping[str, TlsFiles]):
     "--bootstrap",
     default="",
     metavar="LOGICAL_ID",
-    help="Manager that initialises the Swarm if none exists. Without this flag, the Swarm must already exist.",
+    help="Manager that initialises the Swarm if none exists. By default, machines only join.",
 )
 @click.option(
     "--state-dir",
