@@ -25,7 +25,7 @@ def trusting(ca: str = "") -> ssl.SSLContext:
 
 
 @lru_cache(maxsize=1)
-def trusting_this_hosts() -> ssl.SSLContext:
+def system_tls_context() -> ssl.SSLContext:
     """A cached client context that trusts the system's CAs."""
     return trusting()
 
@@ -86,7 +86,7 @@ class UrlFetch:
         shown = shown_url(url)
         timeout = aiohttp.ClientTimeout(total=self._timeout_s)
         try:
-            connector = aiohttp.TCPConnector(ssl=trusting_this_hosts())
+            connector = aiohttp.TCPConnector(ssl=system_tls_context())
             async with (
                 aiohttp.ClientSession(connector=connector, timeout=timeout) as session,
                 session.get(url) as response,

@@ -53,7 +53,7 @@ async def test_a_file_elsewhere_is_replaced_there(tmp_path: Path) -> None:
 async def test_a_broken_file_is_told_and_left_as_it_is(tmp_path: Path) -> None:
     file = tmp_path / "global.config"
     file.write_text('{"Groups": {"secret')
-    with pytest.raises(InvalidError, match=r"global\.config holds no document") as caught:
+    with pytest.raises(InvalidError, match=r"global\.config is not a valid group document") as caught:
         await _put(FileGroupStore(tmp_path), "a")
     assert "secret" not in str(caught.value)
     assert file.read_text() == '{"Groups": {"secret'
@@ -131,5 +131,5 @@ async def test_who_is_in_the_file_leads(tmp_path: Path, text: str, status: Leade
 
 
 async def test_without_the_file_nobody_knows_who_leads(tmp_path: Path) -> None:
-    with pytest.raises(UnavailableError, match=f"{tmp_path}{os.sep}leader: No such file or directory; write"):
+    with pytest.raises(UnavailableError, match=f"{tmp_path}{os.sep}leader: No such file or directory. It must contain"):
         await FileLeadership(tmp_path / "leader", "alpha").status()

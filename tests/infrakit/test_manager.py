@@ -36,7 +36,7 @@ def test_unknown_counts_as_lost_and_comes_back(fault: str) -> None:
             await site.until_watched("a")
             setattr(site.throne, fault, True)
             await until(site.watched(), [], within_s=SOON_S + STATUS_TIMEOUT_S)
-            with pytest.raises(UnavailableError, match=r"^not-a-leader: can't describe group 'a' while nobody knows"):
+            with pytest.raises(UnavailableError, match=r"^not-a-leader: can't describe group 'a' while the leader is"):
                 await manager.describe("a")
             setattr(site.throne, fault, False)
             await site.until_watched("a")

@@ -226,7 +226,7 @@ def _extension(cert: x509.Certificate, kind: type[Found]) -> Found | None:
         return None
 
 
-def as_wanted(cert: x509.Certificate) -> Wanted:
+def renewal_request(cert: x509.Certificate) -> Wanted:
     """The request that renews a certificate. Raises InvalidError if it is for neither servers nor clients."""
     purposes = _extension(cert, x509.ExtendedKeyUsage)
     uses = tuple(use for use, purpose in _PURPOSES.items() if purposes is not None and purpose in purposes)

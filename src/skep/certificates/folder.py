@@ -26,7 +26,6 @@ from skep.certificates.ca import (
     SigningKey,
     Use,
     Wanted,
-    as_wanted,
     belongs,
     ca_fault,
     day,
@@ -38,6 +37,7 @@ from skep.certificates.ca import (
     places_of,
     read_certs,
     read_key,
+    renewal_request,
     role_of,
     sign,
 )
@@ -344,7 +344,7 @@ class CertificateFolder:
             raise NotFoundError(f"no such certificate; available: {', '.join(self.names()) or 'none'}")
         cert = certs_in(path)[0]
         try:
-            return cert, as_wanted(cert)
+            return cert, renewal_request(cert)
         except InvalidError as error:
             raise InvalidError([replace(fault, file=str(path)) for fault in error.faults]) from error
 

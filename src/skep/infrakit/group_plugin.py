@@ -38,7 +38,7 @@ _UPDATING = ("MaxSurge", "MaxUnavailable")
 
 
 @dataclass(frozen=True, slots=True)
-class AskedGroup:
+class GroupRequest:
     """A group as sent. `sized`: a size was given, even 0. `updating`: skep's extension, as raw values."""
 
     id: str
@@ -49,7 +49,7 @@ class AskedGroup:
     updating: dict[str, RawJson]
 
 
-def asked_group(group: CommittedGroup) -> AskedGroup:
+def read_group_request(group: CommittedGroup) -> GroupRequest:
     """Decodes a group and runs InfraKit's checks that need no plugin. Raises InvalidError with InfraKit's text."""
     if not group.id:
         raise _invalid("Group ID must not be blank")
@@ -76,11 +76,11 @@ def _invalid(message: str) -> InvalidError:
     return InvalidError([Fault(message)])
 
 
-def _read(id: str, properties: RawJson) -> AskedGroup:
+def _read(id: str, properties: RawJson) -> GroupRequest:
     found = fields(properties, ("Allocation", "Instance", "Flavor", "Updating"))
     allocation = fields(found.get("Allocation", NULL), ("Size", "LogicalIDs"), "Spec.Allocation")
     size = allocation.get("Size", NULL)
-    return AskedGroup(
+    return GroupRequest(
         id,
         Allocation(
             unsigned(size, "Spec.Allocation.Size"),
@@ -98,7 +98,7 @@ def _plugin(raw: RawJson, place: str) -> PluginRef:
     return PluginRef(text(found.get("Plugin"), f"{place}.Plugin"), found.get("Properties", NULL))
 
 
-def group_spec(asked: AskedGroup) -> GroupSpec:
+def group_spec(asked: GroupRequest) -> GroupSpec:
     """The spec that `skep apply` would create for this group. Raises InvalidError if apply would reject it."""
     document = object_of(ID=string(asked.id), Properties=_properties(asked))
     try:
@@ -110,7 +110,7 @@ def group_spec(asked: AskedGroup) -> GroupSpec:
     return spec
 
 
-def _properties(asked: AskedGroup) -> RawJson:
+def _properties(asked: GroupRequest) -> RawJson:
     updating = {name: value for name, value in asked.updating.items() if value != NULL}
     parts = {
         "Allocation": allocation_to_wire(asked.allocation),
@@ -256,25 +256,25 @@ class CommittedGroups:
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
         """Validates in InfraKit's order. Does not wait for an earlier rollout (infrakit-compat.md 1.3, 3.2)."""
-        asked = asked_group(group)
+        asked = read_group_request(group)
         await self._validate(asked)
         spec = group_spec(asked)
         text = commit_text(*await self._compared(spec))
         await self._core.take(spec, who or ASKER, pretend=pretend)
         return text
 
-    async def _validate(self, asked: AskedGroup) -> None:
+    async def _validate(self, asked: GroupRequest) -> None:
         await _found("Flavor", asked.flavor, self._ask_flavor(asked))
         await _found("Instance", asked.instance, self._ask_instance(asked))
 
-    async def _ask_flavor(self, asked: AskedGroup) -> None:
+    async def _ask_flavor(self, asked: GroupRequest) -> None:
         try:
             flavor = self._plugins.flavor(asked.flavor.plugin)
         except NotFoundError as error:
             raise not_found("Flavor", asked.flavor.plugin) from error
         await flavor.validate(asked.flavor.properties, asked.allocation)
 
-    async def _ask_instance(self, asked: AskedGroup) -> None:
+    async def _ask_instance(self, asked: GroupRequest) -> None:
         try:
             instance = self._plugins.instance(asked.instance.plugin)
         except NotFoundError as error:

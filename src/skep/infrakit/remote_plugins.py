@@ -1,4 +1,8 @@
-"""Plugins found by socket, as the core calls its own."""
+"""Finds plugins in other processes, and gives them skep's plugin interfaces (infrakit-compat.md 2.1, 2.4, 2.6).
+
+A plugin's errors keep their text. A missing plugin raises NotFoundError in validate and commit, and UnavailableError in
+other calls, so that a group survives a restart of its plugins.
+"""
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
@@ -22,24 +26,19 @@ from skep.model.state import Health
 from skep.ports import Advance, DrainRequest
 from skep.specs.go_json import GoDecodeError, string
 
-# --- Plugins of other processes, as the core calls its own (infrakit-compat.md 2.4).
-#
-# What a plugin refuses is raised in its own words. Where there is none of that name and kind, the calls that a user
-# waits for say NotFoundError and all others UnavailableError, so that a group outlives a restart of its plugins.
-
 log = structlog.get_logger()
 
 T = TypeVar("T")
 
 GONE = ("not found in swarm", "without an association tag")
-"""How InfraKit's swarm flavor ends its errors where there is no node to drain (infrakit-compat.md 4.1)."""
+"""Error suffixes of InfraKit's swarm flavor if there is no node to drain (infrakit-compat.md 4.1)."""
 
 
 LOGICAL_ID_TAG = "infrakit.logical_id"
 
 
 class _Remote:
-    """One interface of a plugin. `tag` is the parameter in which later generations name one of several objects."""
+    """One interface of a plugin. `tag` is the parameter that selects a sub-type in later InfraKit versions."""
 
     interface = ""
     tag = b"Type"
@@ -47,34 +46,34 @@ class _Remote:
     def __init__(self, peer: Peer) -> None:
         self._peer = peer
 
-    async def _asked(self, method: str, params: RawJson) -> RawJson:
-        """The result, for a user who waits for it: NotFoundError where there is no such plugin."""
+    async def _call_raw(self, method: str, params: RawJson) -> RawJson:
+        """Calls a method. Raises NotFoundError for a missing plugin, and RpcError for the plugin's errors."""
         return await self._peer.call(self.interface, method, self._tagged(params))
 
     def _tagged(self, params: RawJson) -> RawJson:
-        """v0.1.0 knows no such parameter: it is sent where an object is named, and only there."""
+        """Adds the sub-type only if one is named, because v0.1.0 lacks the parameter."""
         if not self._peer.kind:
             return params
         comma = b"" if params == calls.NOTHING else b","
         return RawJson(b'%s%s"%s":%s}' % (params[:-1], comma, self.tag, string(self._peer.kind)))
 
-    async def _called(self, method: str, params: RawJson) -> RawJson:
-        """The result; RejectedError in the plugin's words."""
+    async def _call(self, method: str, params: RawJson) -> RawJson:
+        """Calls a method. Raises UnavailableError for a missing plugin, and RejectedError for the plugin's errors."""
         try:
-            return await self._asked(method, params)
+            return await self._call_raw(method, params)
         except NotFoundError as error:
             raise UnavailableError(str(error)) from error
         except RpcError as error:
             raise RejectedError(error.message) from error
 
     def _read(self, method: str, answer: RawJson, read: Callable[[RawJson], T]) -> T:
-        """What a result says. What came instead is not shown, for a join token may be in it."""
+        """Decodes a result. Errors do not quote it, because it may contain a join token."""
         try:
             return read(answer)
         except GoDecodeError as error:
             called = f"{self.interface}.{method}"
             raise UnavailableError(
-                f"plugin {self._peer.name} answered {called} with something else: {error}"
+                f"plugin {self._peer.name} answered {called} with an invalid result: {error}"
             ) from error
 
 
@@ -85,31 +84,31 @@ class RemoteInstance(_Remote):
 
     async def validate(self, properties: RawJson) -> None:
         try:
-            await self._asked("Validate", calls.instance_validate_params(properties))
+            await self._call_raw("Validate", calls.instance_validate_params(properties))
         except RpcError as error:
             raise InvalidError([Fault(error.message)]) from error
 
     async def provision(self, spec: InstanceSpec) -> str:
-        """A plugin that gives no ID fails this one call (G3); what it made shows in its listing."""
-        answer = await self._called("Provision", calls.provision_params(spec))
+        """A missing ID fails only this call. Any machine that was created appears in the next listing (G3)."""
+        answer = await self._call("Provision", calls.provision_params(spec))
         instance = self._read("Provision", answer, calls.read_provisioned)
         if not instance:
             raise RejectedError(f"plugin {self._peer.name} answered Instance.Provision without an ID")
         return instance
 
     async def destroy(self, instance: str) -> None:
-        """InfraKit's plugins take one that is not there for an error, in words of their own: its listing tells."""
+        """Each InfraKit plugin has its own error for a missing machine, so the listing decides whether it is gone."""
         try:
-            await self._called("Destroy", calls.instance_destroy_params(instance))
+            await self._call("Destroy", calls.instance_destroy_params(instance))
         except RejectedError as error:
             if any(one.id == instance for one in await self.describe({})):
                 raise
-            log.warning("a machine is gone, with an error", instance=instance, error=str(error))
+            log.warning("destroy reported an error, but the machine is gone", instance=instance, error=str(error))
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
-        """A plugin that can't tell is silent, whether it says so or not. Some list more than was asked for (5.2)."""
+        """Any error counts as unreachable. Filters the result, because some plugins ignore the tags (5.2)."""
         try:
-            answer = await self._called("DescribeInstances", calls.describe_instances_params(tags))
+            answer = await self._call("DescribeInstances", calls.describe_instances_params(tags))
         except RejectedError as error:
             raise UnavailableError(str(error)) from error
         found = self._read("DescribeInstances", answer, calls.read_descriptions)
@@ -117,7 +116,7 @@ class RemoteInstance(_Remote):
 
 
 def _named(instance: InstanceDescription) -> InstanceDescription:
-    """InfraKit's master keeps logical IDs as tags for plugins that have no place for them."""
+    """InfraKit master stores the logical ID in a tag for plugins that have no field for it."""
     named = instance.logical_id or instance.tags.get(LOGICAL_ID_TAG) or None
     return instance if named == instance.logical_id else replace(instance, logical_id=named)
 
@@ -129,26 +128,26 @@ class RemoteFlavor(_Remote):
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
         try:
-            await self._asked("Validate", calls.flavor_validate_params(properties, allocation))
+            await self._call_raw("Validate", calls.flavor_validate_params(properties, allocation))
         except RpcError as error:
             raise InvalidError([Fault(error.message)]) from error
 
     async def prepare(self, properties: RawJson, spec: InstanceSpec, allocation: Allocation) -> InstanceSpec:
-        """An error means not yet: preparing makes nothing, and InfraKit's flavors have no other word for a cluster that
-        does not answer. So workers that were committed before their managers join once there are some.
+        """Treats errors as "not ready", so that workers committed before their managers join later. Prepare creates
+        nothing, and InfraKit's flavors have no separate error for an unreachable cluster.
 
-        A flavor may change tags and not drop them: a machine without its group's would be made again and again.
+        A flavor may change tags but not drop them: a machine without its group's tag would be recreated forever.
         """
         try:
-            answer = await self._called("Prepare", calls.prepare_params(properties, spec, allocation))
+            answer = await self._call("Prepare", calls.prepare_params(properties, spec, allocation))
         except RejectedError as error:
             raise NotReadyError(str(error)) from error
         prepared = self._read("Prepare", answer, calls.read_spec)
         return replace(prepared, tags={**spec.tags, **prepared.tags})
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        """One question for each, all at once: an error is no answer about that one. The first that gets no answer ends
-        the questions about all."""
+        """Checks all machines concurrently. A plugin error makes one machine's health unknown. An unreachable plugin
+        fails the whole check."""
         try:
             async with asyncio.TaskGroup() as group:
                 asked = [group.create_task(self._health(properties, one)) for one in instances]
@@ -158,7 +157,7 @@ class RemoteFlavor(_Remote):
 
     async def _health(self, properties: RawJson, instance: InstanceDescription) -> MemberHealth:
         try:
-            answer = await self._called("Healthy", calls.member_params(properties, instance))
+            answer = await self._call("Healthy", calls.member_params(properties, instance))
         except RejectedError as error:
             return MemberHealth(Health.UNKNOWN, detail=str(error))
         return MemberHealth(self._read("Healthy", answer, calls.read_health))
@@ -166,60 +165,60 @@ class RemoteFlavor(_Remote):
     async def drain(
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance
     ) -> None:
-        """How patient to be is the plugin's own affair: nothing of `request` can be told to it. One that is not in the
-        cluster is success, also where the plugin takes that for an error."""
+        """The protocol cannot carry `request`, so the plugin sets its own timeouts. A machine that is not in the
+        cluster counts as drained, even if the plugin reports an error."""
         if request.cluster_ends:
             return
         try:
-            await self._called("Drain", calls.member_params(properties, instance))
+            await self._call("Drain", calls.member_params(properties, instance))
         except RejectedError as error:
             if not str(error).strip().endswith(GONE):
                 raise
 
 
 class RemoteGroup(_Remote):
-    """Implements ports.GroupPlugin. Who asks is not told: the protocol has no place for it."""
+    """Implements ports.GroupPlugin. The protocol has no field for `who`."""
 
     interface = "Group"
     tag = b"Name"
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
         try:
-            answer = await self._asked("CommitGroup", calls.commit_params(group, pretend=pretend))
+            answer = await self._call_raw("CommitGroup", calls.commit_params(group, pretend=pretend))
         except RpcError as error:
             raise RejectedError(error.message) from error
         return self._read("CommitGroup", answer, calls.read_details)
 
     async def free(self, group: str, who: str = "") -> None:
-        await self._called("FreeGroup", calls.id_object(group))
+        await self._call("FreeGroup", calls.id_object(group))
 
     async def describe(self, group: str) -> GroupDescription:
-        answer = await self._called("DescribeGroup", calls.id_object(group))
+        answer = await self._call("DescribeGroup", calls.id_object(group))
         return self._read("DescribeGroup", answer, calls.read_group_description)
 
     async def destroy(self, group: str, who: str = "") -> None:
-        await self._called("DestroyGroup", calls.id_object(group))
+        await self._call("DestroyGroup", calls.id_object(group))
 
     async def inspect(self) -> Sequence[CommittedGroup]:
-        answer = await self._called("InspectGroups", calls.NOTHING)
+        answer = await self._call("InspectGroups", calls.NOTHING)
         return self._read("InspectGroups", answer, calls.read_groups)
 
 
-# --- Plugins by the name of their socket in a folder, as InfraKit finds them (infrakit-compat.md 2.1, 2.6).
+# --- Discovery
 
 SCHEMES = {"tcp": "http", "http": "http", "https": "https"}
-"""What a `.listen` file may say, and what is spoken there."""
+"""Maps the scheme in a `.listen` file to the scheme of requests."""
 
 
 class PluginFolder:
-    """Implements ports.Plugins, and `group` beside. Nothing is read before a plugin is called.
+    """Implements ports.Plugins, plus `group`. Plugins are looked up on each call, so they may restart at any time.
 
-    A name is that of a socket, or of a file `NAME.listen` with `tcp://HOST:PORT` in it; `NAME/TYPE` is one of several
-    objects that a plugin of a later generation has. A plugin may come, go and come back at any time.
+    NAME is a socket, or a file `NAME.listen` that contains `tcp://HOST:PORT`. `NAME/TYPE` selects a sub-type in later
+    InfraKit versions.
     """
 
     def __init__(self, folder: Path, hint: str = "", deadlines: Mapping[str, Deadline] = DEADLINES) -> None:
-        """`hint` follows InfraKit's words for a plugin that is not there."""
+        """`hint` is appended to InfraKit's "Plugin not found" error."""
         self._folder, self._hint, self._deadlines = folder, hint, deadlines
         self._clients: dict[str, RpcClient] = {}
         self._peers: dict[str, Peer] = {}
@@ -240,7 +239,7 @@ class PluginFolder:
         return RemoteGroup(self._peer(name))
 
     def socket_of(self, name: str) -> str:
-        """Where a plugin of this name is, or was; empty where there is none."""
+        """The plugin's address, which may be stale; empty if it has none."""
         try:
             return self._address(name).shown
         except NotFoundError:

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
 
-from skep.http_client import MIB, read_within, trusting_this_hosts
+from skep.http_client import MIB, read_within, system_tls_context
 from skep.infrakit import calls
 from skep.infrakit.codec import RpcError, decode_answer, encode_request
 from skep.model.errors import NotFoundError, UnavailableError
@@ -199,7 +199,7 @@ async def _connected(path: str) -> socket.socket:
 
 
 def _trust(url: str) -> ssl.SSLContext | bool:
-    return trusting_this_hosts() if url.startswith("https:") else True
+    return system_tls_context() if url.startswith("https:") else True
 
 
 def _session(address: Address) -> aiohttp.ClientSession:

@@ -81,7 +81,7 @@ def hosts() -> Iterator[Hosts]:
 async def test_groups_outlive_their_host_and_the_destroyed_stay_gone(hosts: Hosts) -> None:
     """M1 to M4, over real sockets and files, with hosts that die without a word."""
     alpha, bravo = hosts.manager("alpha"), hosts.manager("bravo")
-    with pytest.raises(RejectedError, match=r"not-a-leader: .*leader: No such file or directory; write the leading"):
+    with pytest.raises(RejectedError, match=r"not-a-leader: .*leader: No such file or directory\. It must contain"):
         await alpha.commit(group("cattle", 3), pretend=False)
     hosts.elect("alpha")
     assert await alpha.commit(group("cattle", 3), pretend=False) == "Managing 3 instances"

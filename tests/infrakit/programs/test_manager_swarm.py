@@ -109,7 +109,7 @@ async def test_groups_fail_over_with_the_swarms_leader(host_engine: HostEngine, 
         before, tokens = await _swarm_spec(leader.engine), await leader.engine.join_tokens()
         assert before["Orchestration"] == {"TaskHistoryRetentionLimit": 7}
         name = next(node.hostname for node in await leader.engine.nodes() if node.leader)
-        with pytest.raises(RefusedError, match=f"^not-a-leader: can't commit group 'a' here; {name} "):
+        with pytest.raises(RefusedError, match=f"^not-a-leader: can't commit group 'a' here; use the leader, {name} "):
             await followers[0].manager.commit(group("a"), pretend=False)
         await asyncio.gather(*(leader.manager.commit(group(id), pretend=False) for id in "abc"))
         await leader.manager.free("b")
