@@ -261,7 +261,7 @@ async def _service(bed: Bed, web: str) -> Service:
 async def _is_told_of_a_conflict(bed: Bed, web: str) -> bool:
     view = await bed.view(web)
     told = [c.message for c in view.conditions if c.type is ConditionType.NAME_CONFLICT] if view else []
-    return any(f"a service {web} that another running skep keeps" in message for message in told)
+    return any(f"a service {web} that is managed by another running skep" in message for message in told)
 
 
 async def a_service_of_another_life_is_told_and_kept_until_it_is_adopted(bed: Bed) -> None:

@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from skep.controller.service_status import EXITED, EXITED_UNHEALTHY, asks_for_nodes, counted
+from skep.controller.service_status import EXITED, EXITED_UNHEALTHY, counted, needs_nodes
 from skep.controller.services import until_stopped
 from skep.model.engine import Node, Service, Task
 from skep.model.plan import NoteKind
@@ -78,7 +78,7 @@ def test_a_service_is_as_wanted_once_what_is_to_stop_has(
     node = Node("n1", 1, "box", "10.0.0.9", "worker", "active", state, "", "", False, "", {}, {})
     told = replace(SERVICE, update_state="", spec={"UpdateConfig": {"Order": order}})
     tasks = [*live, ended("t3", "new", "running", slot=left, created_s=1.0)]
-    assert asks_for_nodes(WEB, told, tasks)
+    assert needs_nodes(WEB, told, tasks)
     assert counted(WEB, told, tasks, [node], 100.0).is_through is through
 
 

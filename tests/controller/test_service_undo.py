@@ -9,13 +9,13 @@ import pytest
 from skep.controller.service_undo import (
     SERVED_LABEL,
     crashes_late,
-    gone_back,
     is_failing,
     is_mixed,
     is_stalled,
     serves_in_part,
     template_before,
-    until_back,
+    undo_spec,
+    until_restored,
 )
 from skep.model.engine import Service, Task
 from skep.model.service_drain import UNDONE_LABEL
@@ -97,7 +97,7 @@ def test_it_keeps_the_count_and_the_labels_of_today_and_tells_why() -> None:
         "UpdateConfig": {"Parallelism": 2, "Order": "start-first", "Delay": 5, "FailureAction": "rollback"},
     }
     before = {"Labels": {}, "Mode": {"Replicated": {"Replicas": 5}}, "TaskTemplate": {"old": 1}, "EndpointSpec": {}}
-    found = gone_back(live, before, "exit 3" * 200, stops_first=False)
+    found = undo_spec(live, before, "exit 3" * 200, stops_first=False)
     assert (found["Mode"], found["TaskTemplate"], found["EndpointSpec"]) == (live["Mode"], {"old": 1}, {})
     assert found["Labels"] == {"a": "b", UNDONE_LABEL: ("exit 3" * 200)[:500]}
     assert found["UpdateConfig"] == {"Parallelism": 2, "Order": "start-first", "FailureAction": "continue"}
@@ -107,7 +107,7 @@ def test_what_serves_nobody_is_stopped_first() -> None:
     """It would end beside its successor, which the Swarm then follows with another."""
     assert not serves_in_part(WEB, [*OLD, FAILED, task(1, "new")])
     assert serves_in_part(WEB, [*OLD, FAILED, task(3, "new")])
-    found = gone_back({"Mode": {}, "UpdateConfig": {"Order": "start-first"}}, {}, "", stops_first=True)
+    found = undo_spec({"Mode": {}, "UpdateConfig": {"Order": "start-first"}}, {}, "", stops_first=True)
     assert found["UpdateConfig"] == {"Order": "stop-first", "FailureAction": "continue"}
 
 
@@ -140,7 +140,7 @@ def test_the_next_release_waits_for_replicas_that_start(why: str, state: str, ea
     async def main() -> None:
         clock = Lab("alpha").clock
         before_s = clock.monotonic_s()
-        await until_back(cast("Engine", ComingBack(state, earlier)), WEB, clock)
+        await until_restored(cast("Engine", ComingBack(state, earlier)), WEB, clock)
         assert clock.monotonic_s() - before_s == waited_s
 
     run(main)

@@ -10,7 +10,7 @@ import pytest
 from skep.controller.clusters import ClusterBook
 from skep.controller.engines import EngineBook
 from skep.controller.ownership import Owner
-from skep.controller.services import SLOT, Doubles, ServiceActuator, Workload
+from skep.controller.services import SLOT, ServiceActuator, Timers, Workload
 from skep.model.engine import Node, Service, Task
 from skep.model.json import Json, JsonObject
 from skep.model.spec import Key, Kind, Restart, WorkloadSpec
@@ -72,7 +72,7 @@ def member(
     shown: Sequence[Task],
     spec: WorkloadSpec = WEB,
     nodes: Sequence[Node] = (),
-    doubles: Doubles | None = None,
+    timers: Timers | None = None,
     at_s: float = 0.0,
 ) -> Member:
     async def main() -> Member:
@@ -83,7 +83,7 @@ def member(
         book = ClusterBook(MemoryStore(), engines, lab.clock, told.append, static)
         engine = cast("Engine", OneService(service, shown, nodes))
         workload = Workload(spec, "lab", Owner("skep", "u1"), engine, {}, adopt=False, gone=False, formed=True)
-        actuator = ServiceActuator(workload, book, lab.clock, Random(1), doubles)
+        actuator = ServiceActuator(workload, book, lab.clock, Random(1), timers)
         observed = await actuator.observe(Desired(Key(Kind.WORKLOAD, "web"), 1, 1, "f2", slots=(SLOT,)))
         (found,) = observed.members
         return found
@@ -264,9 +264,9 @@ OLD_BESIDE = [*TWICE[:2], replace(TWICE[2], template="old")]
 def test_the_swarm_is_told_again_of_a_service_that_runs_a_replica_twice(
     why: str, looks: list[tuple[float, int, str, list[Task]]], drift: tuple[str, ...]
 ) -> None:
-    doubles = Doubles()
+    timers = Timers()
     found = [
-        member(replace(SERVICE, version=version, update_state=state), shown, doubles=doubles, at_s=at_s)
+        member(replace(SERVICE, version=version, update_state=state), shown, timers=timers, at_s=at_s)
         for at_s, version, state, shown in looks
     ]
     assert [m.drift for m in found] == [()] * (len(looks) - 1) + [drift]
@@ -408,7 +408,7 @@ def written(format: int, image: str = "skep/web:2") -> JsonObject:
             {},
             "skep/web:2",
             "f3",
-            {"is_cut_short": True},
+            {"drops_grace": True},
             ("Labels.skep.format", "TaskTemplate.ContainerSpec.Init"),
             2,
         ),

@@ -38,12 +38,12 @@ R, A = Reason, ActionKind
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.DRIFTED, "service", "s1", (DOUBLED,)),
-            "update service: the Swarm does not repair this by itself (tasks beside others of the same replica)",
+            "update service: the Swarm does not repair this by itself (a replica has more than one running task)",
         ),
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.DRIFTED, "service", "s1", ("Labels", DOUBLED)),
-            "update service: changed outside skep (Labels, tasks beside others of the same replica)",
+            "update service: changed outside skep (Labels, a replica has more than one running task)",
         ),
         (
             Kind.WORKLOAD,

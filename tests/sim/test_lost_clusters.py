@@ -105,7 +105,7 @@ def test_a_service_that_another_running_skep_keeps_is_left_alone(count: int) -> 
                 await sim.apply(workload(count=count))
                 await sim.clock.sleep(600)
                 [view] = await sim.views()
-                assert "that another running skep keeps, whose controller is skep too" in str(view)
+                assert "that is managed by another running skep with the controller name skep" in str(view)
             sim.core = first
             await sim.converged(60)
             assert (there(sim), swarm.services.named("web").version) == (before, version)

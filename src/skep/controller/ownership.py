@@ -20,8 +20,7 @@ from skep.planner.service_spec import (
     FINGERPRINT_LABEL,
     UID_LABEL,
     WORKLOAD_LABEL,
-    drift,
-    dropped,
+    changes,
     format_kept,
 )
 from skep.ports import Clock, Engine
@@ -168,6 +167,6 @@ def taken_over(service: Service, rendered: Mapping[int, JsonObject], uid: str, f
         raise NotReadyError(f"service {service.name} will be adopted when its update has finished")
     written = format_kept(service.labels, service.labels.get(FINGERPRINT_LABEL, ""))
     live = returned(service.spec, nodes_left(service.spec))
-    is_current = not (drift(rendered[written], live) or dropped(rendered[written], live))
+    is_current = not changes(rendered[written], live)
     marks = {UID_LABEL: uid, FINGERPRINT_LABEL: fingerprint if is_current else ""}
     return {**service.spec, "Labels": {**service.labels, **marks}}

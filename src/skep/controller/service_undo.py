@@ -1,8 +1,7 @@
-"""Going back from a release that a Swarm could not carry out, so that what served before it serves on.
+"""Detects failed releases of a Swarm service, and builds the spec that undoes them.
 
-A Swarm that pauses an update keeps the new template: whatever dies or moves then is made of what has just failed, and
-the next update stops what still serves beside a task that never ran. So the service gets the template back that all its
-replicas ran last, and a label that tells why. The next release begins from there.
+A paused update keeps the failed template. Swarm uses it for every replacement, and the next update stops more old
+replicas. skep therefore restores the last fully rolled-out template, and stores the reason in a label.
 """
 
 import re
@@ -11,23 +10,23 @@ from collections.abc import Collection, Mapping, Sequence
 
 from skep.controller.service_status import UNDONE, place_of
 from skep.model.engine import BY_ITSELF, LIVE, Service, Task
-from skep.model.errors import ConflictError
-from skep.model.json import Json, JsonObject
+from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import Rolling
+from skep.planner.service_spec import modes_differ, tolerates_failures
 from skep.ports import Clock, Engine
 
 SERVED_LABEL = "skep.served"
-"""On the service: the template that all its replicas ran when a newer one was sent."""
+"""Service label: the template that all replicas ran when a newer one was sent."""
 
 REASON_MAX = 500
-"""Characters of a reason that are kept."""
+"""Maximum length of the stored reason, in characters."""
 
-BACK_WITHIN_S = 60.0
-"""A new release waits so long for the replicas that the one before it has cost."""
+RESTORED_WITHIN_S = 60.0
+"""How long a new release waits for the replicas that the previous release took down."""
 
 STARTED_WITHIN_S = 600.0
-"""And so long while they start: images are pulled, and health checks have a StartPeriod."""
+"""How long a replica may take to start, including its pull and its health check's StartPeriod."""
 
 _STARTING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"})
 
@@ -38,7 +37,7 @@ _CRASHED = re.compile(r"non-zero exit \((?!137|143|255)")
 
 
 def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether tasks of the newest template failed that has not taken the place of the one before."""
+    """Whether a task of the newest template failed during an unfinished rollout."""
     failed = any(t.template == service.template and t.state in BY_ITSELF for t in tasks)
     return failed and (service.update_state in UNDONE | {"updating"} or bool(_older(service, tasks)))
 
@@ -46,11 +45,24 @@ def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
 def crashes_late(service: Service, tasks: Sequence[Task], updating: Rolling) -> bool:
     """Whether a new task crashed while old ones are still to be replaced. The Swarm watches a task for 5 s only, and
     would go on to replace them all. A spec that tolerates failures, or sets that time, is left to the Swarm."""
-    if updating.failure_action == "continue" or updating.failure_ratio_max or updating.min_ready_s is not None:
+    if tolerates_failures(updating) or updating.min_ready_s is not None:
         return False
     made = [t for t in tasks if t.template == service.template and t.created_s >= service.update_began_s]
     is_rolling = service.update_state == "updating" and bool(_older(service, tasks))
     return is_rolling and any(_CRASHED.search(t.error) for t in made)
+
+
+def unmonitored(service: Service, tasks: Sequence[Task], accepted_s: float) -> Sequence[Task]:
+    """The tasks of a release that had no replica to replace. Swarm runs no update then, and reports no failure."""
+    if service.update_state or _older(service, tasks):
+        return ()
+    return [t for t in tasks if t.template == service.template and t.created_s >= accepted_s]
+
+
+def fails_to_start(service: Service, tasks: Sequence[Task], new: Sequence[Task]) -> bool:
+    """Whether one of the `new` tasks failed early, and no replica runs without having failed."""
+    failed = any(t.state in BY_ITSELF and t.since_s - t.created_s < STARTED_WITHIN_S for t in new)
+    return failed and not serves_in_part(service, tasks)
 
 
 def is_stalled(service: Service, tasks: Sequence[Task]) -> bool:
@@ -71,8 +83,7 @@ def is_stalled(service: Service, tasks: Sequence[Task]) -> bool:
 
 
 def is_mixed(service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether a replica has a task that serves, and one of the newest template that does not run yet: another update to
-    the same template would stop the former."""
+    """Whether a replica has a running old task and a waiting new one. Resending the template would stop the old one."""
     return any(
         any(t.runs and t.template != service.template for t in place)
         and any(t.desired_state in LIVE and not t.runs and t.template == service.template for t in place)
@@ -89,27 +100,21 @@ def _places(tasks: Sequence[Task]) -> Collection[Sequence[Task]]:
 
 
 def template_serving(service: Service, tasks: Sequence[Task]) -> str:
-    """The service's template if its rollout is over and replicas run it, however many are wanted next; else empty."""
+    """The service's template if its rollout is complete and a replica runs, otherwise empty."""
     is_over = service.update_state in ("", "completed") and not _older(service, tasks)
     return service.template if is_over and any(t.runs for t in tasks) else ""
 
 
 def template_before(service: Service, tasks: Sequence[Task], known: Mapping[str, JsonObject]) -> str:
-    """What all replicas ran last, or else what most of them run that are of no newer template; empty where nothing ever
-    served, or nobody remembers it."""
+    """The last fully rolled-out template, or else the most common old one. Empty if `known` has neither."""
     served = service.labels.get(SERVED_LABEL, "")
     if not _older(service, tasks) and any(t.runs and t.created_s < service.update_began_s for t in tasks):
-        served = service.template  # The update only moves replicas, as before a drain: the label is an older one's.
+        served = service.template  # The update only moves replicas for a drain, so the label is out of date.
     if served in known:
-        is_other = served != service.template or _placement(known[served]) != _placement(service.spec)
-        return served if is_other else ""
+        then, now = (object_at(spec, "TaskTemplate", "Placement") for spec in (known[served], service.spec))
+        return served if served != service.template or then != now else ""
     running = Counter(t.template for t in _older(service, tasks) if t.template in known)
     return running.most_common(1)[0][0] if running else ""
-
-
-def _placement(spec: JsonObject) -> Json:
-    template = spec.get("TaskTemplate")
-    return (template.get("Placement") or None) if isinstance(template, Mapping) else None
 
 
 def _older(service: Service, tasks: Sequence[Task]) -> list[Task]:
@@ -117,72 +122,60 @@ def _older(service: Service, tasks: Sequence[Task]) -> list[Task]:
 
 
 def serves_in_part(service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether the newest template runs for replicas of which it has never failed."""
+    """Whether some replica runs the newest template and has never failed with it."""
     newest = [[t for t in place if t.template == service.template] for place in _places(tasks)]
     return any(any(t.runs for t in place) and not any(t.state in BY_ITSELF for t in place) for place in newest)
 
 
-def gone_back(live: JsonObject, before: JsonObject, why: str, *, stops_first: bool) -> dict[str, Json]:
-    """The spec `before` a release, with the count and the labels of `live`. Nothing stops it on its way.
+def undo_spec(
+    live: JsonObject, before: JsonObject, why: str, *, stops_first: bool, one_by_one: bool = False
+) -> dict[str, Json]:
+    """The spec `before` a release, with the count and labels of `live`. Its update never pauses.
 
-    `stops_first`: what the release has left serves nobody. A task of it that ended beside the one that takes its place
-    would have a successor, and the replica would run twice.
+    `stops_first`: no new replica works. If one exited beside its replacement, Swarm would run the replica twice.
+    `one_by_one`: replicas are already down, and Swarm may stop running ones before it restores those.
     """
-    labels, config = live.get("Labels"), live.get("UpdateConfig")
-    pace = {k: v for k, v in config.items() if k in ("Parallelism", "Order")} if isinstance(config, Mapping) else {}
+    pace = {k: v for k, v in object_at(live, "UpdateConfig").items() if k in ("Parallelism", "Order")}
+    if stops_first:
+        pace["Order"] = "stop-first"
+    elif one_by_one and pace.get("Order") == "stop-first":
+        pace["Parallelism"] = 1
     return {
         **before,
-        "Mode": live["Mode"],
-        "Labels": {**(labels if isinstance(labels, Mapping) else {}), UNDONE_LABEL: why[:REASON_MAX]},
-        "UpdateConfig": {**pace, "FailureAction": "continue", **({"Order": "stop-first"} if stops_first else {})},
+        "Mode": (before if modes_differ(live, before) else live)["Mode"],
+        "Labels": {**object_at(live, "Labels"), UNDONE_LABEL: why[:REASON_MAX]},
+        "UpdateConfig": {**pace, "FailureAction": "continue"},
     }
 
 
-async def go_back(engine: Engine, service: Service, tasks: Sequence[Task], why: str) -> bool:
-    """Give the service its earlier template again. False where there is none, or somebody changed it meanwhile."""
-    known = await engine.earlier_specs(service.id)
-    template = template_before(service, tasks, known)
-    if not template:
-        return False
-    spec = gone_back(service.spec, known[template], why, stops_first=not serves_in_part(service, tasks))
-    try:
-        await engine.update_service(service.id, service.version, spec)
-    except ConflictError:
-        return False
-    return True
-
-
-async def until_back(engine: Engine, service: Service, clock: Clock) -> None:
-    """Wait until all replicas of the earlier template run, so that releases which fail one after the other take away no
-    more than one of them does."""
+async def until_restored(engine: Engine, service: Service, clock: Clock) -> None:
+    """Wait until an undone service runs all its replicas, so that the losses of failed releases do not add up."""
     began_s = clock.monotonic_s()
     while (waited_s := clock.monotonic_s() - began_s) < STARTED_WITHIN_S:
         found = next((s for s in await engine.services({"name": [service.name]}) if s.id == service.id), None)
         if found is None or UNDONE_LABEL not in found.labels:
             return
         tasks = await engine.tasks({"service": [service.id]})
-        if is_back(found, tasks) or (waited_s >= BACK_WITHIN_S and not _is_starting(found, tasks)):
+        if is_restored(found, tasks) or (waited_s >= RESTORED_WITHIN_S and not _is_starting(found, tasks)):
             return
         await clock.sleep(POLL_S)
 
 
-def is_back(service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether all replicas run the template that the service has."""
+def is_restored(service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether all replicas run the service's template."""
     live = [t for t in tasks if t.desired_state in LIVE]
     return all(t.runs and t.template in ("", service.template) for t in live) and _has_all(service, live)
 
 
 def _is_starting(service: Service, tasks: Sequence[Task]) -> bool:
-    """Whether replicas of the earlier template start, and none has failed since it is there again."""
+    """Whether restored replicas are starting, and none has failed."""
     made = [t for t in tasks if t.template == service.template and t.created_s >= service.update_began_s]
     return any(t.state in _STARTING for t in made) and not any(t.state in BY_ITSELF for t in made)
 
 
 def _has_all(service: Service, tasks: Sequence[Task]) -> bool:
-    """Of a global service the Swarm alone knows how many there shall be, and says so when it is through."""
-    mode = service.spec.get("Mode")
-    replicated = mode.get("Replicated") if isinstance(mode, Mapping) else None
-    if not isinstance(replicated, Mapping):
-        return service.update_state == "completed"
-    replicas = replicated.get("Replicas")
+    """Whether every replica has a task. For a global service, only Swarm knows the count."""
+    if "Replicated" not in object_at(service.spec, "Mode"):
+        return service.update_state == "completed" or (not service.update_state and bool(tasks))
+    replicas = value_at(service.spec, "Mode", "Replicated", "Replicas")
     return len(tasks) >= (replicas if isinstance(replicas, int) else 0)

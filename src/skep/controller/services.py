@@ -1,16 +1,17 @@
-"""Swarm services: desired state, observe, act."""
+"""The backend for Swarm mode: creates, observes and updates one service for each workload."""
 
+import contextlib
 import random
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.controller import service_status, service_undo
+from skep.controller import service_canary, service_status, service_undo
 from skep.controller.backend import Resolved
 from skep.controller.clusters import ClusterBook, Place, Topology, unplaced
 from skep.controller.group_readiness import Surroundings, is_newer
-from skep.controller.image_digests import fixed_on_swarm, is_awaited, is_due
+from skep.controller.image_digests import fixed_on_swarm, is_awaited, is_due, settled_image
 from skep.controller.ownership import Keepers, Owner, taken_over
-from skep.controller.revisions import as_begun, failure_action, is_automatic, never_again, standing_still
+from skep.controller.revisions import as_begun, failure_action, is_automatic, never_again, settled_spec, standing_still
 from skep.controller.service_status import Counted, kind_of
 from skep.controller.service_undo import SERVED_LABEL
 from skep.model.engine import Service, Task, hosts_for
@@ -23,7 +24,7 @@ from skep.model.errors import (
     RejectedError,
     UnavailableError,
 )
-from skep.model.json import Json, JsonObject
+from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, leaving, nodes_left, returned
 from skep.model.spec import Key, WorkloadSpec
@@ -41,58 +42,56 @@ from skep.planner.service_spec import (
     MOVED,
     NO_NAMES,
     RENEWED,
+    STALE_CANARY,
     UID_LABEL,
     Names,
 )
 from skep.ports import Actuator, Advance, Clock, Engine, Secrets
 from skep.store.documents import SpecDocument, readable, spec_of
 
-# --- Replicas that a Swarm runs twice, and does not notice: exactly as many as are asked for shall run.
-
 DOUBLED_S = 10.0
-"""A replica that is started first has two tasks for a moment, and a Swarm is told of the same not more often."""
+"""How long a replica may have two tasks before skep intervenes. A start-first update has two briefly."""
 
 
-class Doubles:
-    """Since when a service runs a replica twice, kept while skep runs."""
+class Timers:
+    """Measures how long a state of a service has lasted. Kept in memory: a restart of skep restarts the timers."""
 
     def __init__(self) -> None:
-        self._since: dict[Key, tuple[int, float]] = {}
+        self._since: dict[Key, dict[str, tuple[object, float]]] = {}
 
-    def last(self, key: Key, service: Service, doubled: bool, now_s: float) -> bool:
-        """Whether it does so, and has for long enough since the service was changed; `now_s` is monotonic."""
-        if not doubled:
-            self._since.pop(key, None)
-            return False
-        version, since_s = self._since.get(key, (-1, now_s))
-        if version != service.version:
-            version, since_s = self._since[key] = service.version, now_s
-        return now_s - since_s >= DOUBLED_S
+    def elapsed_s(self, key: Key, timer: str, state: object, now_s: float) -> float:
+        """Seconds since `state` last changed. A false `state` resets the timer."""
+        timers = self._since.setdefault(key, {})
+        if not state or timer not in timers or timers[timer][0] != state:
+            timers[timer] = state, now_s
+        return now_s - timers[timer][1]
 
     def forget(self, key: Key) -> None:
         self._since.pop(key, None)
 
 
-# --- Registry logins that a Swarm keeps with its services, and that have come or were renewed since.
+# --- Registry logins
 #
-# Its nodes pull with the login that the service was sent with, also months later. To send a newer one restarts no task
-# whose template and placement are still those of the service.
+# Nodes pull with the login that Swarm stored with the service. Sending a newer login restarts no task whose template
+# and placement match the service.
 
 LOGIN_LABEL = "skep.login"
 """On the service: a keyed hash of the login that was sent with it."""
 
 MarkOfLogin = Callable[[str], Awaitable[str]]
-"""Another text for an image once the credentials for its registry are others; empty where there are none."""
+"""Maps an image to a string that changes with its registry's credentials. Empty without credentials."""
 
 
 async def no_logins(image: str) -> str:
-    """Of a host that has none."""
+    """The MarkOfLogin of a host without registry credentials."""
     return ""
 
 
 def is_renewed(service: Service, tasks: Sequence[Task], login: str, *, asked: bool) -> bool:
-    """Whether the service is to get a newer login: as soon as that restarts nothing, or where it is `asked` for, by
-    people or by nodes that lack the image. Never while an update is under way."""
+    """Whether to send a newer login now. It is never sent during an update.
+
+    It waits until it restarts no task, unless it is `asked` for by a new generation or a failed pull.
+    """
     is_known = not login or service.labels.get(LOGIN_LABEL) == login
     if is_known or service.update_state in ("updating", "rollback_started"):
         return False
@@ -101,36 +100,42 @@ def is_renewed(service: Service, tasks: Sequence[Task], login: str, *, asked: bo
 
 
 def with_login(spec: JsonObject, login: str) -> JsonObject:
-    """What is sent, marked with the login that goes with it. Without one, the Swarm keeps that which it has."""
+    """Add the login's label to a spec. Without a login, Swarm keeps the stored one."""
     labels = spec["Labels"]
     assert isinstance(labels, Mapping)
     return {**spec, "Labels": {**labels, LOGIN_LABEL: login}} if login else spec
 
 
-# --- The level of workloads on Swarm mode: one real service each, kept as its spec says.
+# --- Workloads
 
 SLOT = "service"
-"""The one slot of a workload on Swarm mode; its replicas are SwarmKit's to keep (architecture.md)."""
+"""A workload's only slot on Swarm mode. Swarm manages the replicas itself."""
 
 TRIES = 10
-"""semantics.md N26: an out-of-date version is read again and retried this often, with jitter."""
+"""Attempts at an update that fails with a version conflict (N26)."""
 
 FORMATS = range(FIRST_FORMAT, FORMAT + 1)
 
 NODES_WAIT_S = 60.0
-"""A revision waits so long for what its cluster is still getting. Machines, if it is the first: Swarm never moves a
-running task to a node that comes later. Its image, if groups bring it: tasks that start before it is there fail, and
-the Swarm pauses the update."""
+"""How long a revision waits for new machines, or for an image that groups copy to their machines.
+
+Only the first revision waits for machines, because Swarm never rebalances running tasks.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Workload:
-    """What a turn works with. `engine` is None while the cluster can't be asked; `gone`: nor will it ever again.
+    """The inputs of one reconcile.
 
-    rendered: the service's spec in each format, empty while the cluster lacks something that it names. login: a hash of
-    this host's login for the image's registry, empty where it has none. is_asked_anew: the newest generation has had no
-    turn yet. is_cut_short: it is also the first to leave no StopGrace, for which FIRST_FORMAT has no word. platforms:
-    what the image is made for, as far as that is known.
+    engine: a manager, or None while the cluster is unreachable.
+    rendered: the service spec in each format. Empty while a secret, config or network is missing.
+    gone: the cluster is deleted.
+    login: a hash of this host's login for the image's registry, or empty.
+    is_asked_anew: the newest generation has not been reconciled yet.
+    drops_grace: this revision changes StopGrace to 0, which FIRST_FORMAT cannot express.
+    platforms: the image's platforms, if known.
+    accepted_s: the wall time at which the revision was stored.
+    last_complete: the revision to restore if this release fails.
     """
 
     spec: WorkloadSpec
@@ -143,19 +148,51 @@ class Workload:
     formed: bool
     login: str = ""
     is_asked_anew: bool = False
-    is_cut_short: bool = False
+    drops_grace: bool = False
     platforms: tuple[str, ...] = ()
+    accepted_s: float = 0.0
+    last_complete: "Workload | None" = None
+
+    def _rendered_for(self, found: Service, fingerprint: str) -> JsonObject:
+        """The desired spec, in the format that the service uses."""
+        rendered = self.rendered
+        format = service_spec.format_of_service(found.labels, found.spec.get("TaskTemplate"), rendered, fingerprint)
+        if self.drops_grace and found.labels.get(FINGERPRINT_LABEL) != fingerprint:
+            format = FORMAT
+        return rendered[format]
+
+    def changed(self, found: Service, fingerprint: str) -> tuple[str, ...]:
+        """The paths at which the service differs. Before an adoption, also names the fields that are kept."""
+        wanted = self._rendered_for(found, fingerprint)
+        if not service_adoption.is_adopted(found.labels):
+            is_outdated = found.labels.get(FINGERPRINT_LABEL) != fingerprint or UNDONE_LABEL in found.labels
+            return (service_spec.changes if is_outdated else service_spec.drift)(wanted, found.spec)
+        said = service_adoption.said(wanted, self.spec)
+        changed = service_spec.drift(service_adoption.over_adopted(found.spec, said, wanted), found.spec)
+        if service_adoption.KEPT_LABEL in found.labels:
+            return changed
+        kept = ", ".join(path.rpartition(".")[2] for path in service_adoption.staying(found.spec, said))
+        others = [path for path in changed if not path.startswith("Labels.")]
+        return (*others, *([f"keeps {kept}"] if kept else []))
+
+    def spec_for(self, found: Service, fingerprint: str) -> JsonObject:
+        """The spec that updates the service to this revision."""
+        wanted = self._rendered_for(found, fingerprint)
+        spec = service_spec.labelled(wanted, self.owner.uid, fingerprint)
+        if service_adoption.is_adopted(found.labels):
+            spec = service_adoption.over_adopted(found.spec, service_adoption.said(wanted, self.spec), spec)
+        return with_login(_with_platforms(found.spec, spec, self.platforms), self.login)
 
 
 STOPPING_POLL_S = 0.5
-"""How often it is looked whether containers that are to stop have."""
+"""Poll interval while containers stop."""
 
 MOVES_POLL_S = 2.0
-"""How often it is looked whether what a service waits for is there: machines, or what its spec names."""
+"""Poll interval while a service waits for machines, secrets, configs or networks."""
 
 
 class SwarmWorkloads:
-    """Implements control.levels.Level."""
+    """Resolves workload specs into the desired state of Swarm services."""
 
     def __init__(
         self,
@@ -170,11 +207,11 @@ class SwarmWorkloads:
         mark_of_login: MarkOfLogin = no_logins,
         keepers: Keepers | None = None,
     ) -> None:
-        """`keepers` tells what another skep keeps."""
+        """`keepers` detects services that another running skep manages."""
         self._surroundings, self._mark_of_login, self._keepers = surroundings, mark_of_login, keepers
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
-        self._doubles = Doubles()
+        self._timers = Timers()
 
     async def resolve(
         self,
@@ -185,7 +222,7 @@ class SwarmWorkloads:
         *,
         static: bool = False,
     ) -> Resolved:
-        """`static`: the cluster is one of the settings, and exists whether it answers or not."""
+        """`static`: the cluster is defined in the settings, so it exists even while unreachable."""
         asked, document = document, as_begun(document)
         spec = spec_of(document.spec)
         if not isinstance(spec, WorkloadSpec):
@@ -199,7 +236,7 @@ class SwarmWorkloads:
         owner = Owner(self._controller, document.uid, frozenset(document.lives), document.generation, keepers)
         is_taken = document.adopt and not record.settled
         if engine is not None and (is_taken or is_due(asked, record, spec.image)):
-            record = await _inherited(asked, record, spec, owner, engine)
+            record = await _with_live_image(asked, record, spec, owner, engine)
         record = await fixed_on_swarm(asked, record, spec.image, engine)
         image = record.image or spec.image
         formats = () if missing else FORMATS
@@ -218,23 +255,42 @@ class SwarmWorkloads:
             formed,
             login=login,
             is_asked_anew=is_new,
-            is_cut_short=spec.stop_grace_s == 0 and _grace_before(document) != 0,
+            drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
             platforms=record.platforms,
+            accepted_s=document.history[0].when_s if document.history else 0.0,
         )
+        workload = replace(workload, last_complete=await self._last_complete(document, record, workload))
         refusal = "" if document.removed else swarm_refusal(spec) or (missing if engine is not None else "")
-        # Where its services are is known; until there are any, a cluster that is not there has to be made or named.
+        # An unknown cluster is an error only before the service has been created.
         is_known = document.removed or bool(record.made_in) or (engine is not None and bool(cluster))
         nowhere = "" if is_known else unplaced(cluster, self._topology.names(world))
         hold = refusal or nowhere or hold or missing
         if not hold and self._is_fresh(document):
             hold = await self._surroundings.image_to_come(cluster, spec.image, world)
-            hold = hold or await self._nodes_to_come(document, record, engine, cluster, world)
+            hold = hold or await self._awaited_nodes(document, record, engine, cluster, world)
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
         desired = self._desired(document, spec, self._fingerprint(rendered, refusal), refusal, hold or moves)
         desired = standing_still(desired, asked, document, waits=is_awaited(asked, record))
-        actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._doubles)
+        actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers)
         poll_s = MOVES_POLL_S if moves or missing else None
         return Resolved(desired, record, actuator, cluster, poll_s, refusal=refusal or nowhere)
+
+    async def _last_complete(self, document: SpecDocument, record: Record, workload: Workload) -> Workload | None:
+        """The last fully rolled-out revision, while a release with another template or Mode is unfinished."""
+        if record.settled == document.generation or document.removed or workload.spec.restart.once:
+            return None
+        text = settled_spec(document, record) if workload.rendered else None
+        spec = spec_of(text) if text else None
+        if not isinstance(spec, WorkloadSpec) or spec.image != record.settled_image_spec:
+            return None
+        names, missing = await self._names(spec, workload.engine)
+        if missing:
+            return None
+        rendered = {f: service_spec.render(spec, settled_image(record), self._controller, names, f) for f in FORMATS}
+        then, now = rendered[FORMAT], workload.rendered[FORMAT]
+        if spec.mode == workload.spec.mode and then["TaskTemplate"] == now["TaskTemplate"]:
+            return None
+        return replace(workload, spec=spec, rendered=rendered, drops_grace=False, platforms=record.settled_platforms)
 
     def _desired(
         self, document: SpecDocument, spec: WorkloadSpec, fingerprint: str, refusal: str, hold: str
@@ -257,14 +313,14 @@ class SwarmWorkloads:
     def _limits_of(self, document: SpecDocument, spec: WorkloadSpec) -> Limits:
         return replace(
             self._limits,
-            # A job comes closer only as its tasks end, and takes as long as it takes.
+            # Jobs have no progress deadline.
             progress_s=0.0 if spec.restart.once else spec.updating.progress_deadline_s,
             failure_action=failure_action(document, spec),
             failure_ratio_max=spec.updating.failure_ratio_max,
         )
 
     def _fingerprint(self, rendered: Mapping[int, JsonObject], refusal: str) -> str:
-        """What can't be done is in it, so that no service passes for what was asked for."""
+        """Includes the refusal, so that no existing service matches a refused spec."""
         if not rendered:
             return ""
         asked = rendered[FIRST_FORMAT]
@@ -275,7 +331,7 @@ class SwarmWorkloads:
         return self._secrets.keyed_hash(mark) if mark else ""
 
     async def _reach(self, cluster: str) -> tuple[Engine | None, str, bool]:
-        """A manager, or why there is none, and whether the cluster was ever formed."""
+        """Return a manager, the reason if there is none, and whether the cluster was ever formed."""
         try:
             state = await self._clusters.state(cluster)
         except NotReadyError as error:
@@ -286,16 +342,16 @@ class SwarmWorkloads:
             return None, str(error), bool(state.id)
 
     def _is_gone(self, cluster: str, places: Sequence[Place]) -> bool:
-        """Whether the managers that form this cluster go, or went; when they were freed, it is left standing."""
+        """Whether the cluster's managers are deleted or being deleted. Freed managers do not count."""
         managers = [p for p in places if p.cluster == cluster and p.role is Role.MANAGER]
         return all(p.removed for p in managers) and (bool(managers) or cluster not in self._clusters.standing())
 
     def _is_fresh(self, document: SpecDocument) -> bool:
-        """Whether the newest revision may still wait for what its cluster is getting."""
+        """Whether the newest revision is younger than NODES_WAIT_S."""
         accepted_s = document.history[0].when_s if document.history else 0.0
         return 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S
 
-    async def _nodes_to_come(
+    async def _awaited_nodes(
         self,
         document: SpecDocument,
         record: Record,
@@ -303,7 +359,7 @@ class SwarmWorkloads:
         cluster: str,
         world: Sequence[SpecDocument],
     ) -> str:
-        """Which machines a workload that was never created waits for; empty when it waits no longer."""
+        """A message while a new workload waits for nodes, otherwise empty."""
         is_new = document.generation == 1 and not record.ledger.applied
         if engine is None or not is_new:
             return ""
@@ -312,9 +368,9 @@ class SwarmWorkloads:
         return f"{ready} of {expected} nodes are ready" if ready < expected else ""
 
     async def _names(self, spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:
-        """IDs for what the spec names, and what of it the cluster does not have."""
+        """The IDs of the spec's secrets, configs and networks, and a message that lists the missing ones."""
         if engine is None:
-            return NO_NAMES, ("the cluster can't be asked" if spec.secrets or spec.configs or spec.networks else "")
+            return NO_NAMES, ("the cluster is unreachable" if spec.secrets or spec.configs or spec.networks else "")
         secrets = await _ids({r.source for r in spec.secrets}, engine.secret_ids)
         configs = await _ids({r.source for r in spec.configs}, engine.config_ids)
         named = await _ids(set(spec.networks), engine.network_ids)
@@ -325,16 +381,16 @@ class SwarmWorkloads:
             *(("network", n, networks) for n in spec.networks),
         ]
         missing = [f"{kind} {name}" for kind, name, ids in wanted if name not in ids]
-        text = f"the cluster has no {', no '.join(missing)}; create it there, or name another" if missing else ""
+        text = f"the cluster has no {', no '.join(missing)}; create it there, or change the spec" if missing else ""
         return Names(secrets, configs, networks), text
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
-        """A workload keeps nothing beside its record but in memory."""
-        self._doubles.forget(document.key)
+        """Drop the timers of a deleted or freed workload."""
+        self._timers.forget(document.key)
 
 
 class ServiceActuator:
-    """Implements ports.Actuator for one workload spec. `tasks` are those of the last observation, for people."""
+    """Implements ports.Actuator for one workload. `tasks` holds the last observation, for status views."""
 
     def __init__(
         self,
@@ -342,13 +398,14 @@ class ServiceActuator:
         clusters: ClusterBook,
         clock: Clock,
         rng: random.Random,
-        doubles: Doubles | None = None,
+        timers: Timers | None = None,
     ) -> None:
-        """`doubles`: what was seen of it before."""
-        self._doubles = doubles or Doubles()
+        """`timers` is shared between reconciles."""
+        self._timers = timers or Timers()
         self.workload = self._workload = workload
         self._clusters = clusters
         self._clock, self._rng = clock, rng
+        self._canary: Service | None = None
         self.tasks: tuple[Task, ...] = ()
 
     async def observe(self, desired: Desired) -> Observed:
@@ -358,57 +415,96 @@ class ServiceActuator:
         if workload.engine is None:
             return Observed(silent=frozenset({EVERYTHING}))
         try:
-            return await self._seen(workload.engine, desired)
+            return await self._observe(workload.engine, desired)
         except (UnavailableError, NotFoundError):
             self._clusters.doubt(workload.cluster)
         try:
-            # The manager that was asked may be cut off from the others, which have another leader by now.
+            # This manager may be cut off from the leader, so try another one.
             engine = await self._clusters.manager(workload.cluster)
             self.workload = self._workload = replace(workload, engine=engine)
-            return await self._seen(engine, desired)
+            return await self._observe(engine, desired)
         except (UnavailableError, NotFoundError, NotReadyError) as error:
             self._clusters.doubt(workload.cluster)
             return Observed(silent=frozenset({EVERYTHING}), why=str(error))
 
-    async def _seen(self, engine: Engine, desired: Desired) -> Observed:
+    async def _observe(self, engine: Engine, desired: Desired) -> Observed:
         workload = self._workload
         found = await self._find(engine, workload)
         if found is not None:
             found = replace(found, spec=returned(found.spec, await _drained(engine, found)))
         tasks = await engine.tasks({"service": [found.id]}) if found else ()
-        asks_for_nodes = found is not None and service_status.asks_for_nodes(workload.spec, found, tasks)
-        nodes = await engine.nodes() if asks_for_nodes else ()
+        needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
+        nodes = await engine.nodes() if needs_nodes else ()
         interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
-        is_left = found is not None and not interrupted and await self._is_left(engine, found, tasks)
+        needs_undo = found is not None and not interrupted and await self._needs_undo(engine, found, tasks)
         self.tasks = tuple(tasks)
         if found is None:
             return Observed()
-        counted = service_status.counted(workload.spec, found, tasks, nodes, self._clock.wall_s())
+        last = workload.last_complete
+        in_old_mode = last is not None and service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
+        counted = service_status.counted(
+            last.spec if last and in_old_mode else workload.spec, found, tasks, nodes, self._clock.wall_s()
+        )
         is_wanted_now = workload.is_asked_anew or counted.trouble.kind is NoteKind.IMAGE_PULL_FAILED
         renewed = is_renewed(found, tasks, workload.login, asked=is_wanted_now)
         member = self._member(workload, desired, found, counted, interrupted=interrupted, renewed=renewed)
+        if new := self._unmonitored(found, tasks):
+            running_s = self._elapsed_s("monitor", {t.id for t in new if t.runs})
+            if member.running and running_s < service_spec.monitor_s(workload.spec):
+                member = replace(member, health=Health.UNHEALTHY)
         if UNDONE_LABEL in found.labels:
-            member = _gone_back(member, found.labels[UNDONE_LABEL])
-        # An earlier release's trouble is none of the newest, unless the Swarm went back to it from that.
+            member = _as_undone(member, found.labels[UNDONE_LABEL], desired.fingerprint)
+        # Hide the errors of an earlier release, unless Swarm has just rolled back to it.
         is_earlier = desired.fingerprint not in ("", member.fingerprint)
         if is_earlier and (workload.is_asked_anew or not found.update_state.startswith("rollback")):
             member = replace(member, detail="", trouble=None)
-        # What has failed is told once what served before serves again.
-        return Observed((replace(member, drift=(FAILED,), rolled_back=False) if is_left else member,))
+        # A failed release is reported after it has been undone.
+        return Observed((replace(member, drift=(FAILED,), rolled_back=False) if needs_undo else member,))
 
-    async def _is_left(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
-        """Whether the Swarm stopped its last update or missed a crash, and left the service with what has failed. A
-        rollback that it stopped stays so: neither release is known to serve."""
-        is_missed = service_undo.crashes_late(found, tasks, self._workload.spec.updating)
-        if not (found.update_state == "paused" or is_missed) or UNDONE_LABEL in found.labels:
+    async def _needs_undo(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
+        """Whether the release failed and can be undone. A paused rollback stays: neither version is known to work."""
+        spec = self._workload.spec
+        if spec.restart.once or UNDONE_LABEL in found.labels:
             return False
-        if self._workload.spec.restart.once or not service_undo.is_failing(found, tasks):
-            return False
-        return bool(service_undo.template_before(found, tasks, await engine.earlier_specs(found.id)))
+        is_stopped = found.update_state == "paused" or service_undo.crashes_late(found, tasks, spec.updating)
+        has_failed = (is_stopped and service_undo.is_failing(found, tasks)) or self._fails_to_start(found, tasks)
+        return has_failed and await self._undo_target(engine, found, tasks) is not None
+
+    def _elapsed_s(self, timer: str, state: object) -> float:
+        return self._timers.elapsed_s(self._workload.spec.key, timer, state, self._clock.monotonic_s())
+
+    def _is_incomplete(self, found: Service) -> bool:
+        """Whether the service has another template or Mode than the last fully rolled-out revision."""
+        last = self._workload.last_complete
+        return last is not None and (
+            service_spec.modes_differ(found.spec, last.rendered[FORMAT])
+            or any(path.startswith("TaskTemplate") for path in last.changed(_without_drains(found), ""))
+        )
+
+    def _unmonitored(self, found: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+        """The new tasks that skep monitors because Swarm does not: after a change of Mode, or from 0 replicas."""
+        if service_spec.tolerates_failures(self._workload.spec.updating) or not self._is_incomplete(found):
+            return ()
+        return service_undo.unmonitored(found, tasks, self._workload.accepted_s)
+
+    def _fails_to_start(self, found: Service, tasks: Sequence[Task]) -> bool:
+        return service_undo.fails_to_start(found, tasks, self._unmonitored(found, tasks))
+
+    async def _undo_target(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> JsonObject | None:
+        """The spec to restore. Swarm's own copy comes first: it matches the old replicas exactly, so none restarts."""
+        known, last = await engine.earlier_specs(found.id), self._workload.last_complete
+        if last is not None and self._is_incomplete(found):
+            own = _without_drains(found)
+            spec = _merged_with_live(own.spec, last.spec_for(own, ""), is_forced=False)
+            if service_spec.modes_differ(found.spec, spec) or found.labels.get(SERVED_LABEL) not in known:
+                return spec
+        return known.get(service_undo.template_before(found, tasks, known))
 
     async def _find(self, engine: Engine, workload: Workload) -> Service | None:
-        """Our service, or one that is left of an earlier life; or, where adoption was asked for, that of its name."""
-        named = await _named(engine, workload.spec.name)
+        """The service that the workload owns, inherits or may adopt. The same request refreshes `_canary`."""
+        names = [workload.spec.name, service_canary.name_of(workload.spec.name)]
+        named, canary = map({s.name: s for s in await engine.services({"name": names})}.get, names)
+        self._canary = canary if canary and workload.owner.is_of_this_name(canary) else None
         if named is None or workload.adopt or workload.owner.owns(named):
             return named
         return named if await workload.owner.inherits(named, engine) else None
@@ -423,14 +519,16 @@ class ServiceActuator:
         interrupted: bool,
         renewed: bool,
     ) -> Member:
-        # One of an earlier life is outdated, so that it gets the mark of this one.
+        # A service with an earlier uid counts as outdated, so that it gets the current uid.
         is_of_now = found.labels.get(UID_LABEL, workload.owner.uid) == workload.owner.uid
         applied = found.labels.get(FINGERPRINT_LABEL, "") if is_of_now else ""
         undone = found.update_state in service_status.UNDONE and not interrupted
         busy = found.update_state in ("updating", "rollback_started")
         healthy = counted.is_through and not undone and not busy
-        doubled = self._doubles.last(desired.key, found, counted.doubled and not busy, self._clock.monotonic_s())
-        changed = self._changed(found, desired.fingerprint) if workload.rendered else ()
+        doubled_s = self._elapsed_s("doubled", counted.doubled and not busy and (found.version,))
+        changed = workload.changed(found, desired.fingerprint) if workload.rendered else ()
+        if workload.rendered and service_spec.modes_differ(found.spec, workload.rendered[FORMAT]):
+            changed = ("Mode", *changed)
         return Member(
             id=found.id,
             slot=SLOT,
@@ -443,7 +541,8 @@ class ServiceActuator:
                 *changed,
                 *[INTERRUPTED] * interrupted,
                 *[MOVED] * counted.stranded,
-                *[DOUBLED] * doubled,
+                *[DOUBLED] * (doubled_s >= DOUBLED_S),
+                *[STALE_CANARY] * (self._canary is not None and applied == desired.fingerprint),
                 *[RENEWED] * renewed,
             ),
             rolled_back=undone,
@@ -457,34 +556,10 @@ class ServiceActuator:
             trouble=counted.trouble.kind,
         )
 
-    def _written(self, found: Service, fingerprint: str) -> JsonObject:
-        """What is wanted, in the format that the service keeps."""
-        rendered = self._workload.rendered
-        format = service_spec.format_of_service(found.labels, found.spec.get("TaskTemplate"), rendered, fingerprint)
-        if self._workload.is_cut_short and found.labels.get(FINGERPRINT_LABEL) != fingerprint:
-            format = FORMAT
-        return rendered[format]
-
-    def _changed(self, found: Service, fingerprint: str) -> tuple[str, ...]:
-        """Where it is not as wanted; before an adoption, also what stays as it is."""
-        wanted = self._written(found, fingerprint)
-        if not service_adoption.is_adopted(found.labels):
-            is_outdated = found.labels.get(FINGERPRINT_LABEL) != fingerprint
-            return service_spec.drift(wanted, found.spec) + (
-                service_spec.dropped(wanted, found.spec) if is_outdated else ()
-            )
-        said = service_adoption.said(wanted, self._workload.spec)
-        changed = service_spec.drift(service_adoption.over_adopted(found.spec, said, wanted), found.spec)
-        if service_adoption.KEPT_LABEL in found.labels:
-            return changed
-        kept = ", ".join(path.rpartition(".")[2] for path in service_adoption.staying(found.spec, said))
-        others = [path for path in changed if not path.startswith("Labels.")]
-        return (*others, *([f"keeps {kept}"] if kept else []))
-
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         workload, _ = self._ready()
         spec = service_spec.labelled(workload.rendered[FORMAT], workload.owner.uid, entry.fingerprint)
-        await self._create(with_login(_on_platforms({}, spec, workload.platforms), workload.login), advance)
+        await self._create(with_login(_with_platforms({}, spec, workload.platforms), workload.login), advance)
 
     async def _create(self, spec: JsonObject, advance: Advance) -> None:
         workload, engine = self._ready()
@@ -499,11 +574,11 @@ class ServiceActuator:
                 raise RejectedError(self._conflict(named) if named else str(error)) from None
 
     def _conflict(self, service: Service) -> str:
-        """W25: whose the service is that has the name."""
-        whose = "that is not skep's"
+        """The error for a service name that is already taken (W25)."""
+        whose = "that skep did not create"
         owner = self._workload.owner
         if owner.is_of_this_name(service):
-            whose = f"that another running skep keeps, whose controller is {owner.controller} too"
+            whose = f"that is managed by another running skep with the controller name {owner.controller}"
         return (
             f"NameConflict: cluster {self._workload.cluster} has a service {service.name} {whose}; "
             "remove it, choose another name, or take it over with --adopt"
@@ -517,63 +592,125 @@ class ServiceActuator:
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         if FAILED in member.drift and entry.reason is Reason.DRIFTED:
-            await self._go_back(advance)
+            await self._undo(advance)
             return
         if entry.reason is Reason.OUTDATED and not self._workload.spec.restart.once:
-            await self._go_back(advance)
+            await self._undo(advance)
         is_failed = bool(member.failed) and member.fingerprint == desired.fingerprint
-        # What others changed is mended, and nothing is run for it (W54).
-        is_tried_again = MOVED in member.drift or (is_failed and entry.reason is Reason.OUTDATED)
-        await self._apply(desired.fingerprint, advance, is_tried_again)
+        # Repairing drift does not run a failed job again (W54).
+        is_retry = MOVED in member.drift or (is_failed and entry.reason is Reason.OUTDATED)
+        if entry.reason is Reason.OUTDATED and not await self._passes_canary(desired):
+            return
+        await self._apply(desired.fingerprint, advance, is_retry)
 
-    async def _go_back(self, advance: Advance) -> None:
-        """Let what served before a release that fails serve on, and wait until it does: what follows may fail too."""
+    async def _passes_canary(self, desired: Desired) -> bool:
+        """Test the release on a canary if it needs one, and mark a failure on the service.
+
+        Raises NotReadyError until the result is known. The update is then retried, so a newer spec never has to wait.
+        """
+        workload, engine = self._ready()
+        found = await self._find(engine, workload)
+        if found is None:
+            return True
+        own = _without_drains(found)
+        spec = workload.spec_for(own, desired.fingerprint)
+        recreates = service_spec.modes_differ(found.spec, spec)
+        if not service_spec.needs_canary(
+            workload.spec, workload.changed(own, desired.fingerprint), recreates=recreates
+        ):
+            return True
+        tasks = await engine.tasks({"service": [found.id]})
+        if not any(t.runs for t in tasks) or not (error := await self._canary_error(desired, spec, recreates)):
+            return True
+        before = await self._undo_target(engine, found, tasks) if found.update_state == "updating" else None
+        failed = _merged_with_live(found.spec, spec, is_forced=False, served=self._served(found, tasks))
+        await self._remove_canary(engine)
+        undone = service_undo.undo_spec(failed, before or found.spec, error, stops_first=False)
+        await engine.update_service(found.id, found.version, undone)
+        return False
+
+    async def _canary_error(self, desired: Desired, spec: JsonObject, recreates: bool) -> str:
+        workload, engine = self._ready()
+        if self._canary is None or self._canary.labels.get(FINGERPRINT_LABEL) != desired.fingerprint:
+            await self._remove_canary(engine)
+            await engine.create_service(service_canary.spec_of(spec))
+        tasks = await engine.tasks({"service": [self._canary.id]}) if self._canary else ()
+        for task in tasks:
+            if (error := service_canary.verdict(workload.spec, task, recreates=recreates)) is not None:
+                return error
+        monitor_s = service_spec.monitor_s(workload.spec)
+        if self._elapsed_s("canary", {t.id for t in tasks if t.runs}) < monitor_s:
+            name = service_canary.name_of(workload.spec.name)
+            raise NotReadyError(f"testing the release: service {name} must run for {monitor_s:g} s")
+        return ""
+
+    async def _remove_canary(self, engine: Engine) -> None:
+        if self._canary is not None:
+            await engine.remove_service(self._canary.id)
+            self._canary = None
+
+    def _served(self, found: Service, tasks: Sequence[Task]) -> str:
+        """The value for SERVED_LABEL. Empty for a template that neither Swarm nor skep has finished monitoring."""
+        is_unproven = not found.update_state and self._is_incomplete(found)
+        return "" if is_unproven else service_undo.template_serving(found, tasks)
+
+    async def _undo(self, advance: Advance) -> None:
+        """Undo a failed or stalled release. Waits for the old replicas, because the next release may fail too."""
         _, engine = self._ready()
         found = await self._find(engine, self._workload)
         tasks = await engine.tasks({"service": [found.id]}) if found else ()
         if found is None:
             return
         await advance(Phase.BEGUN)
-        is_unfit = service_undo.is_failing(found, tasks) or service_undo.is_stalled(found, tasks)
-        if UNDONE_LABEL not in found.labels and is_unfit:
+        is_stalled = service_undo.is_stalled(found, tasks)
+        is_unfit = is_stalled or service_undo.is_failing(found, tasks) or self._fails_to_start(found, tasks)
+        if UNDONE_LABEL not in found.labels and is_unfit and (before := await self._undo_target(engine, found, tasks)):
             counted = service_status.counted(self._workload.spec, found, tasks, (), self._clock.wall_s())
-            await service_undo.go_back(engine, found, tasks, counted.trouble.text or found.update_message)
-        await service_undo.until_back(engine, found, self._clock)
+            why, stops_first = (
+                counted.trouble.text or found.update_message,
+                not service_undo.serves_in_part(found, tasks),
+            )
+            spec = service_undo.undo_spec(found.spec, before, why, stops_first=stops_first, one_by_one=is_stalled)
+            with contextlib.suppress(ConflictError):
+                await self._send(found, spec, advance)
+        await service_undo.until_restored(engine, found, self._clock)
 
-    async def _apply(self, fingerprint: str, advance: Advance, is_tried_again: bool = False) -> None:
-        """Set the whole spec on the service's newest version."""
+    async def _apply(self, fingerprint: str, advance: Advance, is_retry: bool = False) -> None:
+        """Send the complete spec, and retry on version conflicts."""
         workload, engine = self._ready()
         for _ in range(TRIES):
             found = await self._find(engine, workload)
             if found is None:
                 return
-            drained, own = await _drained(engine, found), returned(found.spec, nodes_left(found.spec))
-            wanted = self._written(replace(found, spec=own), fingerprint)
-            spec: JsonObject = service_spec.labelled(wanted, workload.owner.uid, fingerprint)
-            if service_adoption.is_adopted(found.labels):
-                spec = service_adoption.over_adopted(own, service_adoption.said(wanted, workload.spec), spec)
-            spec = with_login(_on_platforms(own, spec, workload.platforms), workload.login)
-            changed = self._changed(replace(found, spec=own), fingerprint)
+            await self._remove_canary(engine)
+            drained, own = await _drained(engine, found), _without_drains(found)
+            spec, changed = workload.spec_for(own, fingerprint), workload.changed(own, fingerprint)
             is_same = not any(path.startswith("TaskTemplate") for path in changed)
             tasks = await engine.tasks({"service": [found.id]})
-            is_forced = is_tried_again or (is_same and service_undo.is_mixed(found, tasks))
-            sent = leaving(_over(own, spec, is_forced, service_undo.template_serving(found, tasks)), drained)
+            is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
+            sent = leaving(_merged_with_live(own.spec, spec, is_forced, self._served(found, tasks)), drained)
             await advance(Phase.BEGUN)
             try:
-                await engine.update_service(found.id, found.version, sent)
+                await self._send(found, sent, advance)
             except ConflictError:
                 await self._clock.sleep(0.05 + 0.1 * self._rng.random())
                 continue
-            except MadeAnewError:
-                if not workload.owner.owns(found):
-                    raise  # what others made is taken over as it runs
-                await engine.remove_service(found.id)
-                await self._create(_over(own, spec, is_forced=False), advance)
             return
         raise UnavailableError(f"service {workload.spec.name} changed {TRIES} times while it was being updated")
 
+    async def _send(self, found: Service, spec: JsonObject, advance: Advance) -> None:
+        """Update the service, or recreate it if its Mode changes."""
+        workload, engine = self._ready()
+        try:
+            await engine.update_service(found.id, found.version, spec)
+        except MadeAnewError:
+            if not workload.owner.owns(found):
+                raise  # Adoption never removes a service.
+            await engine.remove_service(found.id)
+            await self._create(returned(spec, nodes_left(spec)), advance)
+
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
-        """What is left of an earlier life runs on as it is; what else has the name gets the spec at once."""
+        """Take over a service. An inherited service only gets new labels; any other gets the spec."""
         workload, engine = self._ready()
         found = await self._find(engine, workload)
         if found is None or not await workload.owner.inherits(found, engine):
@@ -586,33 +723,33 @@ class ServiceActuator:
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         workload = self._workload
         if workload.engine is None:
-            raise NotReadyError(f"cluster {workload.cluster} does not answer")
+            raise NotReadyError(f"cluster {workload.cluster} is unreachable")
         await advance(Phase.DESTROYED)
+        await self._remove_canary(workload.engine)
         await workload.engine.remove_service(member.id)
         await until_stopped(workload.engine, workload.spec.name, self._clock)
 
     def _ready(self) -> tuple[Workload, Engine]:
         workload = self._workload
         if workload.engine is None or not workload.rendered:
-            raise NotReadyError(f"cluster {workload.cluster} does not answer")
+            raise NotReadyError(f"cluster {workload.cluster} is unreachable")
         return workload, workload.engine
 
 
 def is_reached(actuator: Actuator) -> bool:
-    """Whether it acts on a Swarm that answers."""
+    """Whether the actuator belongs to a reachable Swarm."""
     return isinstance(actuator, ServiceActuator) and actuator.workload.engine is not None
 
 
 async def _named(engine: Engine, name: str) -> Service | None:
-    """The service of this name, whosever it is."""
+    """The service with this name, regardless of its owner."""
     return next((s for s in await engine.services({"name": [name]}) if s.name == name), None)
 
 
-async def _inherited(
+async def _with_live_image(
     document: SpecDocument, record: Record, spec: WorkloadSpec, owner: Owner, manager: Engine
 ) -> Record:
-    """The record with the image of the service that is left of an earlier life or is to be adopted, where the tag named
-    that then."""
+    """Pin the record to the image of an inherited or adopted service, if that image came from the spec's tag."""
     left = await _named(manager, spec.name)
     if left is None or owner.owns(left) or not (document.adopt or await owner.inherits(left, manager)):
         return record
@@ -633,8 +770,10 @@ def _grace_before(document: SpecDocument) -> float | None:
 
 
 async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
-    """Wait until nothing runs any more of a service that was removed: the Swarm forgets it at once, and its containers
-    have as long as their `StopGrace`. Another service may have its name by now."""
+    """Wait until the containers of a removed service have stopped, which can take up to StopGrace.
+
+    Tasks of a new service with the same name are ignored.
+    """
     while True:
         named = await _named(engine, name)
         tasks = await engine.tasks({"name": [f"{name}."]})
@@ -645,8 +784,7 @@ async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
 
 
 async def _drained(engine: Engine, service: Service) -> frozenset[str]:
-    """The nodes that its replicas are kept off until those are drained. What a crash left so for a node that serves, or
-    is gone, is drift."""
+    """The nodes that the service avoids for a drain in progress. Constraints left by other drains are drift."""
     nodes = nodes_left(service.spec)
     return (
         frozenset(n.id for n in await engine.nodes() if n.id in nodes and n.availability != "active")
@@ -655,29 +793,33 @@ async def _drained(engine: Engine, service: Service) -> frozenset[str]:
     )
 
 
+def _without_drains(service: Service) -> Service:
+    """The service without the temporary constraints that move its replicas off a node."""
+    return replace(service, spec=returned(service.spec, nodes_left(service.spec)))
+
+
 async def _ids(wanted: set[str], ask: Callable[[], Awaitable[Mapping[str, str]]]) -> Mapping[str, str]:
     return await ask() if wanted else {}
 
 
-def _gone_back(member: Member, why: str) -> Member:
-    """Of a service that has the template from before the release that failed."""
+def _as_undone(member: Member, why: str, fingerprint: str) -> Member:
+    """Mark the member of an undone release as failed. Its differences count only against a newer spec."""
+    restarting = tuple(path for path in member.drift if path == "Mode" or path.startswith("TaskTemplate"))
     return replace(
         member,
         health=Health.UNHEALTHY,
         rolled_back=True,
-        drift=(),
+        drift=() if member.fingerprint == fingerprint else restarting,
         updated=0,
         detail=why,
         trouble=kind_of(why),
     )
 
 
-def _on_platforms(live: JsonObject, ours: JsonObject, platforms: Collection[str]) -> JsonObject:
-    """With the platforms of the image, so that tasks land where they can run. They are no part of what is wanted, and
-    stay while the image does: nothing moves for them."""
-    template = ours["TaskTemplate"]
-    assert isinstance(template, Mapping)
-    placement, known = _fields(template.get("Placement")), _fields(_fields(live.get("TaskTemplate")).get("Placement"))
+def _with_platforms(live: JsonObject, ours: JsonObject, platforms: Collection[str]) -> JsonObject:
+    """Add the image's platforms to the placement. They change only with the image, so they never move a task."""
+    template = object_at(ours, "TaskTemplate")
+    placement, known = object_at(template, "Placement"), object_at(live, "TaskTemplate", "Placement")
     told: Json = [{"Architecture": architecture, "OS": os_type} for os_type, architecture in hosts_for(platforms)]
     told = known.get("Platforms") if service_spec.image_of(live) == service_spec.image_of(ours) else told
     rest = {name: part for name, part in placement.items() if name != "Platforms"}
@@ -685,16 +827,12 @@ def _on_platforms(live: JsonObject, ours: JsonObject, platforms: Collection[str]
     return {**ours, "TaskTemplate": {**template, "Placement": placed}} if placed != placement else ours
 
 
-def _fields(value: Json) -> JsonObject:
-    return value if isinstance(value, Mapping) else {}
+def _merged_with_live(live: JsonObject, ours: JsonObject, is_forced: bool, served: str = "") -> JsonObject:
+    """Merge our spec with the live service's other labels and its ForceUpdate counter.
 
-
-def _over(live: JsonObject, ours: JsonObject, is_forced: bool, served: str = "") -> JsonObject:
-    """Ours, and the labels that others keep on the service. `ForceUpdate` is left as it is, for it restarts tasks; all
-    of them, so that what is tried again is so as a whole. `served`: the template that all replicas run."""
-    template, live_template = ours["TaskTemplate"], live.get("TaskTemplate")
-    assert isinstance(template, Mapping)
-    force = live_template.get("ForceUpdate", 0) if isinstance(live_template, Mapping) else 0
+    `is_forced` raises the counter, which replaces all tasks. `served` is the template that all replicas run.
+    """
+    template, force = object_at(ours, "TaskTemplate"), value_at(live, "TaskTemplate", "ForceUpdate") or 0
     force = force + is_forced if isinstance(force, int) else force
     labels = service_spec.merged_labels(live.get("Labels"), ours["Labels"])
     labels.pop(UNDONE_LABEL, None)

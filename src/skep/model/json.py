@@ -10,3 +10,16 @@ RawJson = NewType("RawJson", bytes)
 """One JSON value as UTF-8 text without surrounding white space. Numbers and key order stay as written."""
 
 NULL = RawJson(b"null")
+
+
+def value_at(value: Json, *path: str) -> Json:
+    """The value at a path of keys, or None if the path does not exist."""
+    for key in path:
+        value = value.get(key) if isinstance(value, Mapping) else None
+    return value
+
+
+def object_at(value: Json, *path: str) -> JsonObject:
+    """The object at a path of keys, or an empty object if there is none."""
+    found = value_at(value, *path)
+    return found if isinstance(found, Mapping) else {}

@@ -1,103 +1,106 @@
-"""A Swarm service that others made and skep has taken over: what its spec does not speak of stays as it was found.
+"""Merges a workload's spec into an adopted Swarm service.
 
-There is much that a service can have and a spec has no word for, and tasks are made anew for each of it. So the live
-service is changed only where the spec says something else.
+A service can have many fields that specs lack, and dropping one would replace its tasks. Fields that the spec does not
+set therefore keep their values.
 """
 
 from collections.abc import Collection, Iterator, Mapping
 
-from skep.model.json import Json, JsonObject
+from skep.model.json import Json, JsonObject, object_at
 from skep.model.spec import Rolling, WorkloadSpec
 from skep.planner.constraints import constraint_parts
 from skep.planner.service_spec import CONTROLLER_LABEL, LABELS_LABEL, drift, is_empty, merged_labels, pruned
 
 KEPT_LABEL = "skep.kept"
-"""On an adopted service: which fields of specs it had that no spec has named since. They stay until one does."""
+"""Label of an adopted service: the fields that keep their original values until a spec sets them."""
 
 _SECTIONS = ("TaskTemplate", "EndpointSpec")
-"""What is looked at field by field."""
+"""Sections that are merged field by field."""
 
 _PACE = ("UpdateConfig", "RollbackConfig")
-"""What is the spec's as a whole, or not."""
+"""Sections that are kept or replaced as a whole."""
 
 _OPTIONAL = ("RestartPolicy", "StopGracePeriod")
-"""Fields of specs that are not sent where the spec leaves them out."""
+"""Fields that are sent only if the spec sets them."""
 
 _UNORDERED = ("Env", "Mounts", "Networks", "Secrets", "Configs", "Constraints", "Ports")
-"""Lists whose order means nothing. A Swarm replaces tasks for another order all the same."""
+"""Lists that are compared in any order. Reordering one would make Swarm replace the tasks."""
 
-_USUAL = ("default", "container", "vip")
-"""Words for what every service has."""
+_ENGINE_DEFAULTS = ("default", "container", "vip")
+"""Default values that the engine adds to every service."""
 
 
 def is_adopted(labels: Mapping[str, str]) -> bool:
-    """Whether others made the service that has these."""
+    """Whether the service with these labels was created outside skep."""
     return KEPT_LABEL in labels or CONTROLLER_LABEL not in labels
 
 
 def said(rendered: JsonObject, spec: WorkloadSpec) -> JsonObject:
-    """Without the pace, where the spec does not speak of it: what holds data may have to stop first."""
+    """The rendered spec, without update settings unless it sets Updating. The service may need to stop first."""
     return {name: part for name, part in rendered.items() if name not in _PACE or spec.updating != Rolling()}
 
 
 def staying(live: JsonObject, said: JsonObject) -> tuple[str, ...]:
-    """What a service has that the spec does not say."""
+    """The paths that the live service sets and the spec does not."""
     return tuple(path for path, _ in _left_out(live, said))
 
 
 def over_adopted(live: JsonObject, said: JsonObject, sent: JsonObject) -> dict[str, Json]:
-    """What is sent for a service that others made; `sent` is that for one which is all ours."""
-    labels, kept = _fields(live.get("Labels")), [path for path, is_known in _left_out(live, said) if is_known]
+    """The spec to send for an adopted service. `sent` is the spec for a service that skep created."""
+    labels, kept = object_at(live, "Labels"), [path for path, is_known in _left_out(live, said) if is_known]
     if KEPT_LABEL in labels:
         kept = [path for path in kept if path in str(labels[KEPT_LABEL]).split(",")]
     pace = {section: live[section] for section in _PACE if section in kept}
-    marks = {"Labels": {**_fields(sent["Labels"]), KEPT_LABEL: ",".join(kept)}}
+    marks = {"Labels": {**object_at(sent["Labels"]), KEPT_LABEL: ",".join(kept)}}
     return {**sent, **_parts(live, said, kept), **pace, **marks}
 
 
 def _left_out(live: JsonObject, said: JsonObject) -> Iterator[tuple[str, bool]]:
     for section in _SECTIONS:
-        yield from _unsaid(live.get(section), said[section], section)
+        yield from _unset_paths(live.get(section), said[section], section)
     yield from ((section, True) for section in _PACE if section in live and section not in said)
 
 
-def _unsaid(live: Json, ours: Json, path: str) -> Iterator[tuple[str, bool]]:
+def _unset_paths(live: Json, ours: Json, path: str) -> Iterator[tuple[str, bool]]:
     assert isinstance(ours, Mapping)
-    for name, theirs in _fields(live).items():
+    for name, theirs in object_at(live).items():
         mine, where = ours.get(name), f"{path}.{name}"
-        if name in ("Labels", "ForceUpdate") or is_empty(theirs) or theirs in _USUAL:
+        if name in ("Labels", "ForceUpdate") or is_empty(theirs) or theirs in _ENGINE_DEFAULTS:
             continue
         if isinstance(mine, Mapping) and mine:
-            yield from _unsaid(theirs, mine, where)
+            yield from _unset_paths(theirs, mine, where)
         elif is_empty(mine):
             yield where, name in ours or name in _OPTIONAL
 
 
 def _parts(live: JsonObject, rendered: JsonObject, kept: Collection[str]) -> dict[str, Json]:
-    """As `rendered`, with what is `kept`, and with all that specs have no field for.
+    """The `rendered` sections, plus the `kept` fields and all fields that specs lack.
 
-    Another label alone makes no container anew: it comes with the next change of another field.
+    Container labels change only together with another field, so that a label alone replaces no container.
     """
     parts = {section: _merged(live.get(section), rendered[section], kept, section) for section in _SECTIONS}
     if parts["TaskTemplate"] == live.get("TaskTemplate"):
         return parts
-    template = _fields(parts["TaskTemplate"])
-    container, own = _fields(template["ContainerSpec"]), _fields(_fields(rendered["TaskTemplate"])["ContainerSpec"])
-    earlier = {LABELS_LABEL: _fields(live.get("Labels")).get(LABELS_LABEL, "")}
-    labels = merged_labels({**_fields(container.get("Labels")), **earlier}, own["Labels"])
+    template = object_at(parts["TaskTemplate"])
+    container, own = (
+        object_at(template["ContainerSpec"]),
+        object_at(object_at(rendered["TaskTemplate"])["ContainerSpec"]),
+    )
+    earlier = {LABELS_LABEL: object_at(live, "Labels").get(LABELS_LABEL, "")}
+    labels = merged_labels({**object_at(container, "Labels"), **earlier}, own["Labels"])
     return {**parts, "TaskTemplate": {**template, "ContainerSpec": {**container, "Labels": labels}}}
 
 
 def _merged(live: Json, ours: Json, kept: Collection[str], path: str) -> Json:
-    """What agrees is taken as it was found, with all that an engine has added to it."""
-    mine, theirs = _fields(ours), _fields(live)
+    """Merge one object. Matching values keep their live form, including the engine's defaults."""
+    mine, theirs = object_at(ours), object_at(live)
     merged: dict[str, Json] = {}
     for name in dict.fromkeys((*theirs, *mine)):
         where, said, there = f"{path}.{name}", mine.get(name), theirs.get(name)
         is_kept = where in kept or not (name in mine or name in _OPTIONAL)
         if name in theirs and (name == "Labels" or (is_kept and is_empty(said)) or _agrees(name, said, there)):
             merged[name] = there
-        elif name != "Labels" and not is_empty(part := _said(said, there, kept, where)):
+        elif name != "Labels" and not is_empty(part := _merged_value(said, there, kept, where)):
             merged[name] = part
     return merged
 
@@ -110,13 +113,9 @@ def _agrees(name: str, said: Json, there: Json) -> bool:
     return len(said) == len(there) and all(any(not drift(each, one) for one in there) for each in said)
 
 
-def _said(said: Json, there: Json, kept: Collection[str], path: str) -> Json:
+def _merged_value(said: Json, there: Json, kept: Collection[str], path: str) -> Json:
     if isinstance(said, Mapping) and isinstance(there, Mapping):
         return _merged(there, said, kept, path)
     if isinstance(said, list) and isinstance(there, list):
         return [next((one for one in there if not drift(each, one)), pruned(each)) for each in said]
     return pruned(said)
-
-
-def _fields(value: Json) -> Mapping[str, Json]:
-    return value if isinstance(value, Mapping) else {}

@@ -1,4 +1,4 @@
-"""A workload as a Swarm service: its spec for the Engine API, and what of a live spec is drift."""
+"""Renders a workload as a Swarm service spec, and compares it with the live service."""
 
 import hashlib
 import json
@@ -8,58 +8,57 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from skep.model import placeholders
-from skep.model.json import Json, JsonObject
+from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.spec import FileRef, HealthCheck, Mount, Port, Resources, Restart, Rolling, WorkloadSpec, share
 from skep.planner import constraints
 
 STATE_LABEL = "swarm.cluster.state"
-"""On the service and its containers: the reference document's label (semantics.md W20)."""
+"""The state manager's label, set on the service and its containers (W20)."""
 
 UID_LABEL = "skep.uid"
-"""Which life of the workload's name (semantics.md W22)."""
+"""Distinguishes a workload from earlier ones with the same name (W22)."""
 
 CONTROLLER_LABEL = "skep.controller"
 WORKLOAD_LABEL = "skep.workload"
 FINGERPRINT_LABEL = "skep.fingerprint"
 LABELS_LABEL = "skep.labels"
-"""Which of the service's labels came from the spec, so that one that is dropped there goes from the service too."""
+"""Lists the labels that came from the spec, so that skep can remove them when the spec drops them."""
 
 FORMAT_LABEL = "skep.format"
 """The format that a service or container was written in; there was no such label before format 2."""
 
 FIRST_FORMAT = 1
-"""Fingerprints are made of this one for ever, whatever is written."""
+"""Fingerprints are always computed from this format."""
 
 FORMAT = 2
-"""What is written today. What exists stays as it was written until its spec changes (architecture.md, Upgrades)."""
+"""The current format. Existing services and containers keep theirs until the spec changes."""
 
 NANOSECONDS = 1_000_000_000
 
 QUARTER = "25%"
-"""semantics.md W41: the default of both."""
+"""The default of MaxSurge and MaxUnavailable (W41)."""
 
 MONITOR_S = 5.0
-"""SwarmKit's own (semantics.md W47), and no less where a shorter MinReady is asked for."""
+"""Swarm's default time to monitor a new task, and skep's minimum (W47)."""
 
 
 RATIO_DIGITS = 6
-"""The engine keeps a float of 32 bits, which gives so many back as they were; others would pass for drift."""
+"""Digits that survive the engine's 32-bit float. More would show up as drift."""
 
 
-INTERRUPTED = "an update that it stopped for tasks on a node that went"
-MOVED = "tasks that were moved as often as they may end"
-DOUBLED = "tasks beside others of the same replica"
-FAILED = "a release that failed, so that the one before it is to serve on"
+INTERRUPTED = "the rollout stopped because a node became unavailable"
+MOVED = "rescheduling used up the restart attempts"
+DOUBLED = "a replica has more than one running task"
+FAILED = "the release failed; restoring the previous version"
 RENEWED = "a newer login for the image's registry"
-LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, FAILED})
-"""As drift: nobody changed anything, and the Swarm goes on when it is told of its service again. Of what was moved it
-does so with ForceUpdate alone. Tasks that are too many it stops by itself only while its updates are not cut short by
-others, or by nodes that are drained."""
+STALE_CANARY = "the canary of an earlier release is no longer needed"
+LEFT_SO = frozenset({INTERRUPTED, MOVED, DOUBLED, FAILED, STALE_CANARY})
+"""Problems that Swarm does not repair by itself. They are reported as drift, so that skep updates the service."""
 
 
 @dataclass(frozen=True, slots=True)
 class Names:
-    """What the cluster calls the secrets, configs and networks that a spec names: name to ID."""
+    """The IDs of secrets, configs and networks, by name."""
 
     secrets: Mapping[str, str]
     configs: Mapping[str, str]
@@ -70,15 +69,15 @@ NO_NAMES = Names({}, {}, {})
 
 
 class Zero(IntEnum):
-    """A zero that is sent and compared, where the engine has a default of its own for what is left out."""
+    """A zero that must be sent, because the engine's default for the field is not zero."""
 
     MEANT = 0
 
 
 def render(spec: WorkloadSpec, image: str, controller: str, names: Names, format: int = FORMAT) -> dict[str, Json]:
-    """The complete service spec, empty fields included: those are ours too, and something in them is drift.
+    """The complete service spec. It includes empty fields, so that a live value in one counts as drift.
 
-    An earlier `format` gives what earlier releases wrote.
+    An earlier `format` reproduces the output of earlier skep versions.
     """
     template: dict[str, Json] = {
         "ContainerSpec": _container(spec, image, names, format),
@@ -109,13 +108,12 @@ def render(spec: WorkloadSpec, image: str, controller: str, names: Names, format
 
 
 def format_label(format: int) -> dict[str, Json]:
-    """By which `format_kept` knows the format again."""
+    """The label that `format_kept` reads."""
     return {} if format == FIRST_FORMAT else {FORMAT_LABEL: str(format)}
 
 
 def format_kept(labels: Mapping[str, str], wanted: str) -> int:
-    """The format in which something live is compared and mended: its own while its fingerprint is as `wanted`, so that
-    nothing restarts only because skep writes something else by now."""
+    """The format for a live object. It keeps its own while its fingerprint matches, so upgrades restart nothing."""
     if labels.get(FINGERPRINT_LABEL) != wanted:
         return FORMAT
     written = labels.get(FORMAT_LABEL, "")
@@ -125,17 +123,19 @@ def format_kept(labels: Mapping[str, str], wanted: str) -> int:
 def format_of_service(
     labels: Mapping[str, str], template: Json, rendered: Mapping[int, JsonObject], wanted: str
 ) -> int:
-    """The same of a service, which also keeps its own while the `template` of its tasks stays: it is scaled. What no
-    node of a Swarm could ever run has nothing to restart."""
+    """Like `format_kept`, but a service also keeps its format while its task `template` is unchanged.
+
+    A template that fits no node has no task to restart, so it gets the current format.
+    """
     own = format_kept(labels, labels.get(FINGERPRINT_LABEL, ""))
     ours = rendered[own]["TaskTemplate"]
-    differs = drift(ours, template) or dropped(rendered[own], {"Labels": labels, "TaskTemplate": template})
+    differs = changes({"TaskTemplate": ours}, {"Labels": labels, "TaskTemplate": template})
     is_kept = labels.get(FINGERPRINT_LABEL) == wanted or not differs
     return own if is_kept and not (own == FIRST_FORMAT and _fits_nowhere(ours)) else FORMAT
 
 
 def _fits_nowhere(template: Json) -> bool:
-    """Whether it asks for an architecture by a name that no node says."""
+    """Whether a constraint uses an architecture name that Swarm nodes never report."""
     assert isinstance(template, Mapping) and isinstance(template["Placement"], Mapping)
     asked = template["Placement"]["Constraints"]
     assert isinstance(asked, list)
@@ -145,13 +145,12 @@ def _fits_nowhere(template: Json) -> bool:
 
 
 def update_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]:
-    """How Swarm moves replicas to a new template, and back: semantics.md W41 to W44 and W47 in its words.
+    """Translate Updating into Swarm's UpdateConfig (W41 to W44, W47).
 
-    Swarm starts first or stops first, and never both: what may be too many comes before what may be missing. A task
-    that fails within the monitor time pauses it, unless the spec says otherwise; but for a job's: Swarm takes their
-    every end for a failure.
+    Swarm either starts first or stops first; any surge selects start-first. Jobs never pause, because Swarm counts
+    every exit as a failure.
     """
-    surge, unavailable = _room(spec, format)
+    surge, unavailable = _rollout_limits(spec, format)
     config: dict[str, Json] = {
         "Parallelism": at_once(spec) if format >= 2 else surge or max(1, unavailable),
         "FailureAction": "continue" if spec.restart.once else spec.updating.failure_action or "pause",
@@ -161,15 +160,14 @@ def update_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]:
     ready_s = spec.updating.min_ready_s
     if ready_s:
         config["Delay"] = round(ready_s * NANOSECONDS)
-        config["Monitor"] = round(max(MONITOR_S, ready_s) * NANOSECONDS)
+        config["Monitor"] = round(monitor_s(spec) * NANOSECONDS)
     elif format >= 2 and pause_s(spec):
         config["Delay"] = round(pause_s(spec) * NANOSECONDS)
     return config
 
 
 def rollback_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]:
-    """The same pace. A rollback is never rolled back: it pauses (W47). What it goes back to has run before, and is not
-    waited for unasked."""
+    """Like `update_config`, but without the default delay. A failed rollback pauses (W47)."""
     config = update_config(spec, format)
     if not spec.updating.min_ready_s:
         config.pop("Delay", None)
@@ -177,29 +175,52 @@ def rollback_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]
 
 
 def at_once(spec: WorkloadSpec) -> int:
-    """How many replicas move to a new template at a time: as many as a template that fails may take away, for the Swarm
-    stops an old one as soon as the new one runs. It is one at least. With a health check, a surge that is asked for is
-    taken at its word."""
-    surge, unavailable = _room(spec)
+    """How many replicas are replaced at a time: at least one, and at most MaxUnavailable.
+
+    Swarm stops an old replica as soon as the new one runs, so a bad template can take down the whole batch. With a
+    health check, an explicit MaxSurge is used as written.
+    """
+    surge, unavailable = _rollout_limits(spec)
     may_fail = max(1, unavailable)
     is_asked_for = bool(spec.updating.max_surge) and has_health_check(spec)
     return surge if surge and (is_asked_for or surge < may_fail) else may_fail
 
 
 def pause_s(spec: WorkloadSpec) -> float:
-    """Without a health check, and without a word of the spec: how long the next ones wait, so that a template that
-    fails at once is stopped before. Nobody follows the last ones."""
+    """The default delay between batches without a health check or MinReady. It gives a bad release time to fail."""
     is_blind = spec.updating.min_ready_s is None and not has_health_check(spec) and not spec.restart.once
     return MONITOR_S if is_blind and (spec.mode == "global" or spec.count > at_once(spec)) else 0.0
 
 
+def monitor_s(spec: WorkloadSpec) -> float:
+    """How long a new replica must run before it counts as a success."""
+    return max(MONITOR_S, spec.updating.min_ready_s or 0.0)
+
+
+def tolerates_failures(updating: Rolling) -> bool:
+    """Whether a rollout continues after its first failed replica."""
+    return updating.failure_action == "continue" or bool(updating.failure_ratio_max)
+
+
+def needs_canary(spec: WorkloadSpec, changed: Sequence[str], *, recreates: bool) -> bool:
+    """Whether a release is tested on one extra replica first. `changed`: its paths. `recreates`: it changes Mode."""
+    template = [path for path in changed if path.startswith("TaskTemplate")]
+    if spec.restart.once or tolerates_failures(spec.updating) or (spec.mode == "replicated" and not spec.count):
+        return False
+    if recreates:
+        return bool(template and surge_of(spec.updating, 1)) and not (clash_of(spec) or writes_to_data(spec))
+    surge, unavailable = _rollout_limits(spec)
+    restarts = any(not path.startswith("TaskTemplate.Placement") for path in template)
+    return restarts and bool(surge) and not unavailable and spec.updating.max_unavailable is not None
+
+
 def has_health_check(spec: WorkloadSpec) -> bool:
-    """Whether the spec has one; an image may have one of its own."""
+    """Whether the spec has a health check. The image's own check is not considered."""
     return spec.health_check is not None and spec.health_check.test[:1] != ("NONE",)
 
 
 def clash_of(spec: WorkloadSpec) -> str:
-    """Why a replica can't run beside its successor, as the end of "both would ..."; empty if it can."""
+    """Why a replica cannot run beside its replacement, to follow "both would". Empty if it can."""
     numbered = any(placeholders.NUMBER in placeholders.asked_for(m.source) and not m.read_only for m in spec.mounts)
     if numbered or (spec.count == 1 and writes_to_data(spec)):
         return "write to the same data"
@@ -207,18 +228,18 @@ def clash_of(spec: WorkloadSpec) -> str:
 
 
 def writes_to_data(spec: WorkloadSpec) -> bool:
-    """Whether replicas write to what outlives them: a named volume or a folder of the node."""
+    """Whether replicas have a writable named volume or bind mount."""
     return any(m.source and m.type in ("volume", "bind") and not m.read_only for m in spec.mounts)
 
 
 def updating_of(spec: WorkloadSpec) -> Rolling:
-    """What the spec asks for. Where the old replica holds what the new one needs, there is no surge unasked."""
+    """The spec's Updating. MaxSurge defaults to 0 if a replica cannot run beside its replacement."""
     is_unasked = spec.updating.max_surge is None and bool(clash_of(spec))
     return replace(spec.updating, max_surge=0) if is_unasked else spec.updating
 
 
-def _room(spec: WorkloadSpec, format: int = FORMAT) -> tuple[int, int]:
-    """Surge and unavailable. Where a node has room for only one, a surge may have no place: nobody gets one unasked."""
+def _rollout_limits(spec: WorkloadSpec, format: int = FORMAT) -> tuple[int, int]:
+    """MaxSurge and MaxUnavailable as numbers. Global services never surge; fixed host ports do only on request."""
     updating = updating_of(spec) if format >= 2 else spec.updating
     on_hosts = any(p.published and p.mode == "host" for p in spec.ports)
     if spec.mode == "global" or (on_hosts and updating.max_surge is None):
@@ -227,14 +248,14 @@ def _room(spec: WorkloadSpec, format: int = FORMAT) -> tuple[int, int]:
 
 
 def surge_of(updating: Rolling, size: int) -> int:
-    """W41: a quarter more, rounded up, and one at least."""
+    """MaxSurge as a number. The default is 25%, rounded up, and at least 1 (W41)."""
     if updating.max_surge is None:
         return max(1, share(QUARTER, size, up=True))
     return share(updating.max_surge, size, up=True)
 
 
 def unavailable_of(updating: Rolling, size: int) -> int:
-    """W41: a quarter fewer, rounded down."""
+    """MaxUnavailable as a number. The default is 25%, rounded down (W41)."""
     return share(QUARTER if updating.max_unavailable is None else updating.max_unavailable, size, up=False)
 
 
@@ -263,14 +284,14 @@ def _mount(mount: Mount, text: Callable[[str], str]) -> JsonObject:
 
 
 def _grace(grace_s: float, format: int) -> int:
-    """A Swarm leaves out what is no whole second."""
+    """StopGrace in nanoseconds. It is rounded up to whole seconds, because Swarm drops fractions."""
     if format < 2:
         return round(grace_s * NANOSECONDS)
     return math.ceil(grace_s) * NANOSECONDS or Zero.MEANT
 
 
 def _restart_policy(restart: Restart) -> JsonObject:
-    """SwarmKit keeps the count (semantics.md W38); what is not asked for is left to its defaults."""
+    """Swarm counts the attempts itself. Unset fields use its defaults (W38)."""
     if restart.once:
         return {"Condition": "none"}
     return {
@@ -281,7 +302,7 @@ def _restart_policy(restart: Restart) -> JsonObject:
 
 
 def health_check(check: HealthCheck) -> JsonObject:
-    """As the Engine API takes it, of services and of containers."""
+    """A health check in the Engine API's form, for services and containers."""
     return {
         "Test": list(check.test),
         "Interval": round(check.interval_s * NANOSECONDS),
@@ -320,10 +341,7 @@ def _port(port: Port) -> JsonObject:
 
 
 def pruned(value: Json) -> Json:
-    """The same without what is empty, zero or false: how the engine stores it, and what is sent to it.
-
-    A replica count of zero stays, and so do labels without a value.
-    """
+    """Remove empty, zero and false values, as the engine does. Keeps a replica count of 0 and empty labels."""
     if isinstance(value, Mapping):
         kept = {k: v if k == "Labels" else pruned(v) for k, v in value.items()}
         return {k: v for k, v in kept.items() if not is_empty(v) or k in ("Replicas", "Global")}
@@ -333,16 +351,16 @@ def pruned(value: Json) -> Json:
 
 
 def is_empty(value: Json) -> bool:
-    """What the engine does not store: nothing, zero, false, and containers of nothing."""
+    """Whether the engine omits the value: null, zero, false, or an empty string, list or object."""
     if value is Zero.MEANT:
         return False
     return value is None or value is False or value in (0, "") or (isinstance(value, Mapping | list) and not value)
 
 
 def drift(ours: Json, live: Json, path: str = "") -> tuple[str, ...]:
-    """Paths at which a live spec differs from ours, looking only at what we set; engine defaults are no drift.
+    """The paths at which the live spec differs from ours.
 
-    Of maps, keys that we do not set are not looked at (labels of other tools); lists are ours as a whole.
+    Keys that we do not set are ignored, such as engine defaults and other tools' labels. Lists are compared whole.
     """
     if is_empty(ours) and is_empty(live):
         return ()
@@ -356,9 +374,9 @@ def drift(ours: Json, live: Json, path: str = "") -> tuple[str, ...]:
     return () if ours == live else (path,)
 
 
-def dropped(ours: JsonObject, live: JsonObject) -> tuple[str, ...]:
-    """Paths in the task template that an earlier spec set and `ours` leaves out. `drift` does not report them."""
-    labels = str(_at(live, ("Labels", LABELS_LABEL)) or "").split(",")
+def changes(ours: JsonObject, live: JsonObject) -> tuple[str, ...]:
+    """The paths of `drift`, plus template fields that an earlier spec set and `ours` leaves out."""
+    labels = str(value_at(live, "Labels", LABELS_LABEL) or "").split(",")
     container = ("TaskTemplate", "ContainerSpec")
     optional = (
         ("TaskTemplate", "RestartPolicy"),
@@ -366,13 +384,8 @@ def dropped(ours: JsonObject, live: JsonObject) -> tuple[str, ...]:
         (*container, "StopGracePeriod"),
         *((*container, "Labels", name) for name in labels),
     )
-    return tuple(".".join(p) for p in optional if _at(ours, p) in (None, {}) and _at(live, p) not in (None, {}))
-
-
-def _at(value: Json, path: Sequence[str]) -> Json:
-    for name in path:
-        value = value.get(name) if isinstance(value, Mapping) else None
-    return value
+    dropped = (p for p in optional if value_at(ours, *p) in (None, {}) and value_at(live, *p) not in (None, {}))
+    return (*drift(ours, live), *map(".".join, dropped))
 
 
 def _list_drift(ours: Sequence[Json], live: Json, path: str) -> tuple[str, ...]:
@@ -384,9 +397,12 @@ def _list_drift(ours: Sequence[Json], live: Json, path: str) -> tuple[str, ...]:
 
 def image_of(live: JsonObject) -> str:
     """The image of a live service."""
-    template = live.get("TaskTemplate")
-    container = template.get("ContainerSpec") if isinstance(template, Mapping) else None
-    return str(container.get("Image", "")) if isinstance(container, Mapping) else ""
+    return str(value_at(live, "TaskTemplate", "ContainerSpec", "Image") or "")
+
+
+def modes_differ(one: JsonObject, other: JsonObject) -> bool:
+    """Whether one service spec is global and the other replicated."""
+    return ("Global" in object_at(one, "Mode")) != ("Global" in object_at(other, "Mode"))
 
 
 def _all_empty(value: Mapping[str, Json]) -> bool:
@@ -394,14 +410,13 @@ def _all_empty(value: Mapping[str, Json]) -> bool:
 
 
 def fingerprint(rendered: JsonObject, keyed_hash: Callable[[str], str]) -> str:
-    """A hash of the whole spec, rendered in FIRST_FORMAT; keyed, since values of Env are in it and must not be guessed
-    from it."""
+    """A hash of the spec rendered in FIRST_FORMAT. It is keyed, so that Env values cannot be guessed from it."""
     text = json.dumps(rendered, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
     return keyed_hash(hashlib.sha256(text.encode()).hexdigest())[:32]
 
 
 def labelled(rendered: JsonObject, uid: str, fingerprint_of_it: str) -> dict[str, Json]:
-    """What is sent: pruned, and carrying whose it is (W20) and its fingerprint, so that a change from outside shows."""
+    """The spec to send: pruned, and labelled with the workload's uid and fingerprint (W20)."""
     labels = rendered["Labels"]
     assert isinstance(labels, Mapping)
     sent = pruned({**rendered, "Labels": {**labels, UID_LABEL: uid, FINGERPRINT_LABEL: fingerprint_of_it}})
@@ -410,7 +425,7 @@ def labelled(rendered: JsonObject, uid: str, fingerprint_of_it: str) -> dict[str
 
 
 def merged_labels(live: Json, ours: Json) -> dict[str, Json]:
-    """Ours over those of others; what came from an earlier spec of ours and is not in this one goes."""
+    """Merge our labels into the live ones, and remove those that only an earlier spec set."""
     theirs = dict(live) if isinstance(live, Mapping) else {}
     earlier = theirs.get(LABELS_LABEL)
     for name in earlier.split(",") if isinstance(earlier, str) else ():

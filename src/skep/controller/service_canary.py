@@ -1,0 +1,46 @@
+"""Tests a new template on one temporary replica, the canary, before the service is changed.
+
+Swarm stops an old replica as soon as its replacement starts, and a change of Mode removes all replicas at once. Neither
+can be held back within a service, so the canary runs as a separate service.
+"""
+
+import hashlib
+
+from skep.controller.service_status import error_of
+from skep.model.engine import BY_ITSELF, Task
+from skep.model.json import JsonObject, object_at
+from skep.model.spec import WorkloadSpec
+from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL
+
+
+def name_of(workload: str) -> str:
+    """The canary's service name. It fits Swarm's limit of 63 characters."""
+    return f"{workload[:48].rstrip('-_')}-canary-{hashlib.sha256(workload.encode()).hexdigest()[:6]}"
+
+
+def spec_of(service: JsonObject) -> JsonObject:
+    """One replica of the service's template. It has no ports, aliases or user labels, so it receives no traffic."""
+    labels, template = object_at(service, "Labels"), object_at(service, "TaskTemplate")
+    networks = template.get("Networks")
+    return {
+        "Name": name_of(str(service["Name"])),
+        "Labels": {name: labels[name] for name in (CONTROLLER_LABEL, WORKLOAD_LABEL, UID_LABEL, FINGERPRINT_LABEL)},
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "TaskTemplate": {
+            **template,
+            "ContainerSpec": {**object_at(template, "ContainerSpec"), "Labels": {}},
+            "Networks": [{"Target": object_at(n)["Target"]} for n in networks] if isinstance(networks, list) else [],
+        },
+    }
+
+
+def verdict(spec: WorkloadSpec, task: Task, *, recreates: bool) -> str | None:
+    """The error that fails the release, an empty string to go ahead, or None to keep watching the task.
+
+    If the task fits no node, a start-first rollout can safely wait for one. A recreated service would be down.
+    """
+    if task.state in BY_ITSELF:
+        return error_of(spec, task) or "the canary failed"
+    if task.state == "pending" and task.error:
+        return task.error if recreates else ""
+    return None
