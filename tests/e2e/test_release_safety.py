@@ -31,6 +31,9 @@ def skep() -> Iterator[ProxiedSkep]:
             skep.apply(json.dumps(GOOD))
             yield skep
             assert engine.docker("service", "ls", "--format", "{{.Name}}") == "web"
+            reasons = [event["reason"] for event in skep.read("events")]
+            assert reasons.count("Missing") == 1, "a second create raced with a change of Mode"
+            assert reasons.count("Outdated") <= reasons.count("Configured"), "waiting for the canary repeats events"
             skep.run("workload", "rm", "web", "--wait")
         finally:
             skep.remove()

@@ -5,8 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from skep.specs.parse import SourceFile
 from tests.sim.container_farm import HOUR_S
-from tests.sim.controller import Simulation, managers, simulation, workers
+from tests.sim.controller import Simulation, managers, simulation, texts, workers
 from tests.sim.loop import run
 from tests.sim.test_failing_releases import BAD, GOOD, RELEASES, WEB, fewest, is_told, running_tasks
 from tests.sim.test_swarm_rollbacks import of_web, served
@@ -53,6 +54,11 @@ def test_a_failed_canary_stops_no_replica(old: Spec, new: Spec, release: Spec) -
             await sim.clock.sleep(20)
             assert await is_told(sim)
             assert (running_tasks(sim), services(sim)) == (before, ["web"])
+        assert of_web(await sim.views()).desired == len(before)
+        [back] = await sim.core.plan([SourceFile("sim", texts([old]))])
+        assert not any("Mode" in note or "tests the release" in note for note in back.notes)
+        [forward] = await sim.core.plan([SourceFile("sim", texts([{**new, **FIXED}]))])
+        assert "one extra replica tests the release for 5 s first" in forward.notes
         await sim.core.rollback(WEB, None, "sim")
         await sim.converged(30)
         assert running_tasks(sim) == before

@@ -215,7 +215,7 @@ class Preview:
         change = change_of(before, wanted)
         if change == "unchanged":
             return PlanView(str(wanted.key), change, actions, notes)
-        notes += _pace(before, spec_of(wanted.spec), plan) if before and change == "configured" else ()
+        notes += _pace(spec_of(wanted.spec), plan, observed) if before and change == "configured" else ()
         other = fields(before.spec, wanted.spec) if before is not None and change == "configured" else ()
         earlier = before or await self._catalog.before(wanted.key)
         spec = spec_of(wanted.spec)
@@ -247,20 +247,22 @@ def _document_after(spec: Spec, before: SpecDocument | None, options: ApplyOptio
     return next_document(spec.key, text, before, uid="", adopt=options.adopt, resolve=resolve)
 
 
-def _pace(before: SpecDocument, spec: Spec, plan: Plan) -> tuple[str, ...]:
-    """Return a note on how the rollout replaces replicas, if it needs one."""
+def _pace(spec: Spec, plan: Plan, observed: Observed) -> tuple[str, ...]:
+    """Return notes on how the rollout replaces replicas."""
     if not isinstance(spec, WorkloadSpec):
         return ()
     outdated = [a for a in plan.actions if a.reason is Reason.OUTDATED]
-    old = None if before.fault else spec_of(before.spec)
-    if isinstance(old, WorkloadSpec) and old.mode != spec.mode and any(a.kind is ActionKind.UPDATE for a in outdated):
-        return (MADE_ANEW + (EVERYWHERE if spec.mode == "global" else ""),)
-    by_swarm = any(a.kind is ActionKind.UPDATE and any(d.startswith(REPLACING) for d in a.detail) for a in outdated)
-    if any(a.kind is not ActionKind.UPDATE for a in outdated):
-        told = pace_on_engines(spec)
-    else:
-        told = pace(spec) if by_swarm else ""
-    return (told,) if told else ()
+    changed = [path for a in outdated if a.kind is ActionKind.UPDATE for path in a.detail]
+    recreates, notes = "Mode" in changed, []
+    if service_spec.needs_canary(spec, changed, recreates=recreates) and any(m.running for m in observed.members):
+        notes.append(f"one extra replica tests the release for {service_spec.monitor_s(spec):g} s first")
+    if recreates:
+        notes.append(MADE_ANEW + (EVERYWHERE if spec.mode == "global" else ""))
+    elif any(a.kind is not ActionKind.UPDATE for a in outdated):
+        notes.append(pace_on_engines(spec))
+    elif any(path.startswith(REPLACING) for path in changed):
+        notes.append(pace(spec))
+    return tuple(filter(None, notes))
 
 
 def _action(plan: Plan, action: Action) -> ActionView:

@@ -362,7 +362,7 @@ class Reconciler:
         )
         self._last_inputs[key] = _LastInputs(resolved.desired, state.listed, updated)
         _log_counts(desired, observed, settled.ledger, plan)
-        self._announce(key, plan)
+        self._announce(key, plan, ledger)
         for entry in (*settled.resume, *begun):
             self._start(resolved, observed, entry)
         await self._journal.flush()
@@ -476,9 +476,11 @@ class Reconciler:
     def _new_request_id(self) -> str:
         return f"{self._rng.getrandbits(64):016x}"
 
-    def _announce(self, key: Key, plan: Plan) -> None:
-        """Record events for the planned actions. Identical actions share one event."""
-        counts = Counter((a.kind.value, a.reason.value, explain_action(key.kind, a)) for a in plan.actions)
+    def _announce(self, key: Key, plan: Plan, ledger: Ledger) -> None:
+        """Record events for the planned actions. Identical actions share one event; a waiting update gets none."""
+        waiting = {(f.subject, f.kind) for f in ledger.failures if f.kind is ActionKind.UPDATE and not f.count}
+        actions = [a for a in plan.actions if (a.member, a.kind) not in waiting]
+        counts = Counter((a.kind.value, a.reason.value, explain_action(key.kind, a)) for a in actions)
         for (kind, reason, text), count in counts.items():
             message = text if count == 1 else f"{count} × {text}"
             self._journal.say(key, reason, message)

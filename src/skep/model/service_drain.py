@@ -5,10 +5,10 @@ node makes its update replace the replicas there, and no others, at the workload
 """
 
 import json
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from skep.model.engine import Service
-from skep.model.json import Json, JsonObject
+from skep.model.json import JsonObject, object_at
 
 OWN_LABELS = frozenset({"skep.controller", "skep.workload"})
 """What every service has that skep made."""
@@ -35,8 +35,8 @@ def is_moved(service: Service, replicas: int) -> bool:
 
 def may_go_first(service: Service) -> bool:
     """Whether successors of its replicas may start while those run: for skep made it, and updates it so."""
-    replicas = _map(_map(service.spec.get("Mode")).get("Replicated")).get("Replicas")
-    container = _map(_map(service.spec.get("TaskTemplate")).get("ContainerSpec"))
+    replicas = object_at(object_at(service.spec.get("Mode")).get("Replicated")).get("Replicas")
+    container = object_at(object_at(service.spec.get("TaskTemplate")).get("ContainerSpec"))
     return (
         _is_movable(service)
         and _pace(service.spec).get("Order") == "start-first"
@@ -46,18 +46,18 @@ def may_go_first(service: Service) -> bool:
 
 def _is_movable(service: Service) -> bool:
     """Jobs, global services and services of other tools are left to the drain."""
-    restart = _map(_map(service.spec.get("TaskTemplate")).get("RestartPolicy"))
+    restart = object_at(object_at(service.spec.get("TaskTemplate")).get("RestartPolicy"))
     return (
         OWN_LABELS.issubset(service.labels)
-        and "Replicated" in _map(service.spec.get("Mode"))
+        and "Replicated" in object_at(service.spec.get("Mode"))
         and restart.get("Condition") != "none"
     )
 
 
 def _pace(spec: JsonObject) -> JsonObject:
     """The workload's own update settings. Undoing a release overwrites UpdateConfig; RollbackConfig still has them."""
-    own = _map(_told(spec).get("UpdateConfig", spec.get("UpdateConfig")))
-    return (_map(spec.get("RollbackConfig")) or own) if UNDONE_LABEL in _map(spec.get("Labels")) else own
+    own = object_at(_told(spec).get("UpdateConfig", spec.get("UpdateConfig")))
+    return (object_at(spec, "RollbackConfig") or own) if UNDONE_LABEL in object_at(spec, "Labels") else own
 
 
 def is_settled(service: Service) -> bool:
@@ -68,7 +68,7 @@ def is_settled(service: Service) -> bool:
 def _writes(container: JsonObject) -> bool:
     """Whether it holds data that outlives its containers, which only one may write to."""
     mounts = container.get("Mounts")
-    found = [_map(m) for m in mounts] if isinstance(mounts, Sequence) and not isinstance(mounts, str) else []
+    found = [object_at(m) for m in mounts] if isinstance(mounts, Sequence) and not isinstance(mounts, str) else []
     return any(m.get("Source") and not m.get("ReadOnly") and m.get("Type") != "tmpfs" for m in found)
 
 
@@ -89,14 +89,14 @@ def leaving(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
     own = _told(spec).get("UpdateConfig", spec.get("UpdateConfig"))
     update = {**_slowly(spec, _pace(spec)), "FailureAction": "continue"}
     told = json.dumps({"Nodes": every, "UpdateConfig": own}, sort_keys=True)
-    labels = {**_map(spec.get("Labels")), LEAVING_LABEL: told}
+    labels = {**object_at(spec, "Labels"), LEAVING_LABEL: told}
     return {**_constrained(spec, add=every), "UpdateConfig": update, "Labels": labels}
 
 
 def _slowly(spec: JsonObject, own: JsonObject) -> JsonObject:
     """Without a health check nobody knows when a replica serves: the next one waits, unless it does so already."""
-    container = _map(_map(spec.get("TaskTemplate")).get("ContainerSpec"))
-    if _map(container.get("Healthcheck")).get("Test") or own.get("Delay"):
+    container = object_at(spec, "TaskTemplate", "ContainerSpec")
+    if object_at(container, "Healthcheck").get("Test") or own.get("Delay"):
         return own
     return {**own, "Parallelism": 1, "Delay": PAUSE_NS}
 
@@ -107,13 +107,13 @@ def returned(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
     if not gone:
         return spec
     bare = _constrained(spec, remove=[*gone, *left])
-    labels = {name: value for name, value in _map(spec.get("Labels")).items() if name != LEAVING_LABEL}
+    labels = {name: value for name, value in object_at(spec, "Labels").items() if name != LEAVING_LABEL}
     return leaving({**bare, "UpdateConfig": _told(spec).get("UpdateConfig"), "Labels": labels}, left)
 
 
 def _constrained(spec: JsonObject, add: Iterable[str] = (), remove: Iterable[str] = ()) -> JsonObject:
-    template = _map(spec.get("TaskTemplate"))
-    placement = _map(template.get("Placement"))
+    template = object_at(spec, "TaskTemplate")
+    placement = object_at(template, "Placement")
     before = placement.get("Constraints")
     constraints = list(before) if isinstance(before, Sequence) and not isinstance(before, str) else []
     added, removed = [f"node.id!={node}" for node in add], [f"node.id!={node}" for node in remove]
@@ -122,12 +122,8 @@ def _constrained(spec: JsonObject, add: Iterable[str] = (), remove: Iterable[str
 
 
 def _told(spec: JsonObject) -> JsonObject:
-    text = _map(spec.get("Labels")).get(LEAVING_LABEL)
+    text = object_at(spec, "Labels").get(LEAVING_LABEL)
     try:
-        return _map(json.loads(text)) if isinstance(text, str) else {}
+        return object_at(json.loads(text)) if isinstance(text, str) else {}
     except ValueError:
         return {}
-
-
-def _map(value: Json) -> JsonObject:
-    return value if isinstance(value, Mapping) else {}

@@ -4,7 +4,7 @@ import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from skep.model.engine import ClusterKind, Container, EngineState, runs_on
-from skep.model.json import Json, JsonObject
+from skep.model.json import Json, JsonObject, object_at
 from skep.model.placeholders import OF_NODES, asked_for, filled
 from skep.model.spec import Device, Gpus, Mount, Port, Resources, Rolling, WorkloadSpec
 from skep.model.state import Health, Life
@@ -430,19 +430,19 @@ def is_like(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
     Used when the fingerprint cannot be checked because its key was lost with the state. The defaults of `image`, the
     image's Config, are added to `ours` as an engine would. The caller compares the image ID.
     """
-    config, host = _mapping(live.get("Config")), _mapping(live.get("HostConfig"))
-    ours_host = _mapping(ours.get("HostConfig"))
+    config, host = object_at(live, "Config"), object_at(live, "HostConfig")
+    ours_host = object_at(ours, "HostConfig")
     return (
         _of_config(ours, image) == _of_config(config, {})
         and _same(_chosen(ours_host), _chosen(host))
         and _network(ours_host) == _network(host)
-        and _ends(ours) <= _ends(_mapping(live.get("NetworkSettings")), "Networks")
+        and _ends(ours) <= _ends(object_at(live, "NetworkSettings"), "Networks")
     )
 
 
 def image_asked_for(live: JsonObject) -> str:
     """The image name with which the container was created."""
-    return str(_mapping(live.get("Config")).get("Image") or "")
+    return str(object_at(live, "Config").get("Image") or "")
 
 
 def _of_config(config: JsonObject, image: JsonObject) -> JsonObject:
@@ -454,7 +454,7 @@ def _of_config(config: JsonObject, image: JsonObject) -> JsonObject:
         "Cmd": _list(config.get("Cmd") or (None if own_start else image.get("Cmd"))),
         "Env": _live_variables(image) | _live_variables(config),
         "User": str(config.get("User") or image.get("User") or ""),
-        "ExposedPorts": sorted({*_mapping(image.get("ExposedPorts")), *_mapping(config.get("ExposedPorts"))}),
+        "ExposedPorts": sorted({*object_at(image, "ExposedPorts"), *object_at(config, "ExposedPorts")}),
         "Healthcheck": {**_check(image), **_check(config)},
         "Labels": _labels(image) | _labels(config),
         "StopTimeout": config.get("StopTimeout"),
@@ -462,7 +462,7 @@ def _of_config(config: JsonObject, image: JsonObject) -> JsonObject:
 
 
 def _labels(config: JsonObject) -> dict[str, Json]:
-    return {name: value for name, value in _mapping(config.get("Labels")).items() if name not in _OWN_LABELS}
+    return {name: value for name, value in object_at(config, "Labels").items() if name not in _OWN_LABELS}
 
 
 def _live_variables(config: JsonObject) -> dict[str, Json]:
@@ -471,14 +471,14 @@ def _live_variables(config: JsonObject) -> dict[str, Json]:
 
 
 def _check(config: JsonObject) -> dict[str, Json]:
-    return dict(_mapping(pruned(config.get("Healthcheck"))))
+    return dict(object_at(pruned(config.get("Healthcheck"))))
 
 
 def _chosen(host: JsonObject) -> dict[str, Json]:
     wanted = {name: host.get(name) for name in _HOST_FIELDS}
-    if _mapping(wanted["RestartPolicy"]).get("Name") in ("", "no"):
+    if object_at(wanted["RestartPolicy"]).get("Name") in ("", "no"):
         wanted["RestartPolicy"] = None
-    return dict(_mapping(pruned(wanted)))
+    return dict(object_at(pruned(wanted)))
 
 
 def _same(ours: Json, live: Json) -> bool:
@@ -503,12 +503,8 @@ def _network(host: JsonObject) -> str:
 
 def _ends(given: JsonObject, name: str = "") -> set[str]:
     """The networks on which a container has an endpoint."""
-    told = given.get(name) if name else _mapping(given.get("NetworkingConfig")).get("EndpointsConfig")
-    return set(_mapping(told))
-
-
-def _mapping(value: Json) -> Mapping[str, Json]:
-    return value if isinstance(value, Mapping) else {}
+    told = given.get(name) if name else object_at(given, "NetworkingConfig").get("EndpointsConfig")
+    return set(object_at(told))
 
 
 def _is_list(value: Json) -> bool:

@@ -166,7 +166,9 @@ def _fill_missing(draft: Draft) -> None:
 def taken_slots(census: Census) -> set[str | None]:
     """Slots in use. An address is free only when both its machine and its node are gone (N6)."""
     holders = (*census.staying, *census.leaving, *census.gone)
-    return {m.slot for m in holders} | {e.slot for e in census.creating}
+    # An update that changes Mode removes the service and creates it again.
+    updating = [e for e in census.ledger.entries if e.kind is ActionKind.UPDATE] if census.desired.in_place else []
+    return {m.slot for m in holders} | {e.slot for e in (*census.creating, *updating)}
 
 
 def _fill_numbers(draft: Draft) -> None:
