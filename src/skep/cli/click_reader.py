@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
-from click.shell_completion import CompletionItem
 
 import skep
 from skep.cli.client import Client, socket_path
@@ -83,9 +82,8 @@ def _offer(one: Parameter) -> Any:
     if not one.completes:
         return None
 
-    def names(context: click.Context, parameter: click.Parameter, begun: str) -> list[CompletionItem]:
-
-        return [CompletionItem(name) for name in offered(one.completes, begun, context.params)]
+    def names(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
+        return offered(one.completes, begun, context.params)
 
     return names
 

@@ -4,10 +4,8 @@ import os
 import re
 import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from difflib import get_close_matches
 from pathlib import Path
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError
@@ -17,8 +15,7 @@ from skep.specs.endpoints import endpoint_fault, listen_address, loopback_addres
 from skep.specs.short_forms import duplicates, name_fault
 
 
-@dataclass(frozen=True, slots=True)
-class Given:
+class Given(NamedTuple):
     """A raw value and its source: a flag, a variable or a key in the file."""
 
     value: object
@@ -45,8 +42,7 @@ _FILE_KEYS: Final = ("tlscacert", "tlscert", "tlskey")
 _KEYS: Final = ("endpoints", "cert_path", *_FILE_KEYS)
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterSources:
+class ClusterSources(NamedTuple):
     """Raw cluster settings: the file's `table`, and NAME=VALUE words with the lowest precedence first."""
 
     table: Given | None
@@ -54,8 +50,7 @@ class ClusterSources:
     tls: Sequence[Given]
 
 
-@dataclass(frozen=True, slots=True)
-class Clusters:
+class Clusters(NamedTuple):
     """The parsed clusters and all errors."""
 
     clusters: tuple[StaticCluster, ...]
@@ -63,8 +58,7 @@ class Clusters:
     faults: tuple[Fault, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class _Read(Generic[T]):
+class _Read(NamedTuple, Generic[T]):
     """A parsed value and its source."""
 
     value: T
@@ -138,9 +132,15 @@ def _tables(table: Given | None, faults: list[Fault]) -> dict[str, _Read[Mapping
     return found
 
 
+def _suggestion(name: str, known: Sequence[str]) -> str:
+    from difflib import get_close_matches  # noqa: PLC0415 - slow to import
+
+    close = get_close_matches(name.lower().replace("-", "_"), known, n=1)
+    return f"; did you mean {close[0]}?" if close else ""
+
+
 def _unknown_cluster_key(key: str, given: Given) -> Fault:
-    close = get_close_matches(key.lower().replace("-", "_"), _KEYS, n=1)
-    hint = f"; did you mean {close[0]}?" if close else f"; valid settings: {', '.join(_KEYS)}"
+    hint = _suggestion(key, _KEYS) or f"; valid settings: {', '.join(_KEYS)}"
     return Fault(f"unknown cluster setting{hint}", f"{given.place}.{key}", given.file)
 
 
@@ -368,8 +368,7 @@ def _unknown(name: str, allowed: set[str], config: Path) -> Fault:
         return Fault("cannot be set in this file, because it decides where the file is", name, str(config))
     if name in _REPEATED:
         return Fault("must be set as cert_path in a [clusters.NAME] table", name, str(config))
-    close = get_close_matches(name.lower().replace("-", "_"), sorted(allowed), n=1)
-    return Fault(f"unknown setting; did you mean {close[0]}?" if close else "unknown setting", name, str(config))
+    return Fault(f"unknown setting{_suggestion(name, sorted(allowed))}", name, str(config))
 
 
 def _value(row: Setting, given: Given | None, faults: list[Fault]) -> Value:

@@ -3,15 +3,14 @@
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from skep.model.engine import StaticCluster, TlsFiles
 
 Value = str | int | float
 
 
-@dataclass(frozen=True, slots=True)
-class Setting:
+class Setting(NamedTuple):
     """One setting. `reason` is its help text. `choices`, `least` and `most` limit its values.
 
     shown: describes a default that depends on the host. repeated: the flag may be repeated, and the variable holds
