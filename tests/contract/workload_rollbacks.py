@@ -41,7 +41,7 @@ async def a_roll_that_fails_can_stand_still_until_somebody_asks_for_more(bed: Be
     await bed.crash()
     await bed.clock.sleep(3)
     assert await _is_paused_by_skep(bed, web)
-    assert first <= set(await bed.running(web)) or bed.kind is ClusterKind.SWARM
+    assert first <= set(await bed.running(web))
     view = await bed.apply(web, 2, OTHER_IMAGE, **still)
     assert (view.generation, view.paused) == (3, "")
     await bed.delete(web)

@@ -243,7 +243,6 @@ class SwarmWorkloads:
         rendered = {f: service_spec.render(spec, image, self._controller, names, f) for f in formats}
         gone = engine is None and not static and self._is_gone(cluster, places)
         login = await self._login(image) if engine else ""
-        is_new = document.generation > record.observed_generation
         workload = Workload(
             spec,
             cluster,
@@ -254,7 +253,7 @@ class SwarmWorkloads:
             gone,
             formed,
             login=login,
-            is_asked_anew=is_new,
+            is_asked_anew=document.generation > record.observed_generation,
             drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
             platforms=record.platforms,
             accepted_s=document.history[0].when_s if document.history else 0.0,
@@ -265,7 +264,7 @@ class SwarmWorkloads:
         is_known = document.removed or bool(record.made_in) or (engine is not None and bool(cluster))
         nowhere = "" if is_known else unplaced(cluster, self._topology.names(world))
         hold = refusal or nowhere or hold or missing
-        if not hold and self._is_fresh(document):
+        if not hold and 0 <= self._clock.wall_s() - workload.accepted_s < NODES_WAIT_S:
             hold = await self._surroundings.image_to_come(cluster, spec.image, world)
             hold = hold or await self._awaited_nodes(document, record, engine, cluster, world)
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
@@ -345,11 +344,6 @@ class SwarmWorkloads:
         """Whether the cluster's managers are deleted or being deleted. Freed managers do not count."""
         managers = [p for p in places if p.cluster == cluster and p.role is Role.MANAGER]
         return all(p.removed for p in managers) and (bool(managers) or cluster not in self._clusters.standing())
-
-    def _is_fresh(self, document: SpecDocument) -> bool:
-        """Whether the newest revision is younger than NODES_WAIT_S."""
-        accepted_s = document.history[0].when_s if document.history else 0.0
-        return 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S
 
     async def _awaited_nodes(
         self,
