@@ -30,7 +30,7 @@ def foreign_page(headers: Sequence[tuple[bytes, bytes]]) -> str:
     if site in _OWN or (site is None and origin in (None, b"https://" + sent.get(b"host", b""))):
         return ""
     header = ORIGIN if site is None else FETCH_SITE
-    return f"the header {header.decode()} tells that a web page of another site asks; it may not use your certificate"
+    return f"cross-site requests are not allowed: the header {header.decode()} shows that another site sent this one"
 
 
 # --- Plain HTTP on this host's loopback, for those who ask for it: everybody on the host may use it, no web page may.
@@ -68,7 +68,7 @@ class LoopbackServer:
         with listen_tcp(self._host, self._wanted, FLAG) as listener:
             self.port = listener.getsockname()[1]
             shown = f"[{self._host}]" if ":" in self._host else self._host
-            log.warning("insecure HTTP: everybody on this host may use it", address=f"{shown}:{self.port}")
+            log.warning("serving insecure HTTP: every local user has access", address=f"{shown}:{self.port}")
             guard = PageGuard(self._app, (*_HOSTS, shown), self.port)
             await serve_on(listener, guard, LoopbackProtocol, self._patience, stop)
 
@@ -91,7 +91,7 @@ class PageGuard:
         """Why a request is refused; empty when it is not."""
         page = next((name.decode() for name, _ in headers if name in (ORIGIN, FETCH_SITE)), "")
         if page:
-            return f"a request with the header {page} comes from a web page; this is for programs of this host alone"
+            return f"a request with the header {page} comes from a web page; this port only serves local programs"
         hosts = [value.lower() for name, value in headers if name == b"host"]
         if len(hosts) != 1 or hosts[0] not in self._hosts:
             return f"the header host must be one of {b', '.join(sorted(self._hosts)).decode()}"
@@ -127,17 +127,17 @@ class TlsPeer:
     def bounds(self) -> str:
         """What its role keeps it from, for the log: the same whatever it asks; empty when it may do all."""
         if self.role is Role.NONE:
-            return f"the certificate of {self.name} has no role here"
+            return f"the certificate of {self.name} has no valid role"
         if self.role is Role.VIEWER:
-            return f"the certificate of {self.name} is a viewer's (skep:viewer): it may only read"
+            return f"the certificate of {self.name} is read-only (skep:viewer)"
         return ""
 
     def objection(self, method: str) -> str:
         """Why this peer may not do that; empty when it may."""
         if self.role is Role.NONE:
-            return f"the certificate of {self.name} has no role here: skep:admin or skep:viewer"
+            return f"the certificate of {self.name} has no valid role: it needs skep:admin or skep:viewer"
         if self.role is Role.VIEWER and method not in ("GET", "HEAD"):
-            return f"the certificate of {self.name} is a viewer's (skep:viewer): it may read, not {method}"
+            return f"the certificate of {self.name} is read-only (skep:viewer): {method} requires skep:admin"
         return ""
 
 

@@ -54,7 +54,7 @@ def health_router(front: Front) -> APIRouter:
     async def readyz() -> str:
         """This process has the term and acts; 503 where it does not."""
         if not front.is_ready():
-            raise NotReadyError("this process does not act: it has not taken the term, or has lost it")
+            raise NotReadyError("this server is not the active controller: it is starting, stopping or was replaced")
         return "ready\n"
 
     @router.get("/metrics", operation_id="metrics", responses={**EVERYWHERE, 200: {"content": PLAIN_TEXT}})
@@ -94,7 +94,7 @@ async def known_query(request: Request) -> None:
     known = {field.alias for field in route.dependant.query_params}
     unknown = [name for name in request.query_params if name not in known]
     if unknown:
-        words = f"is no parameter of this path, which has {', '.join(sorted(known)) or 'none'}"
+        words = f"unknown query parameter; this path accepts {', '.join(sorted(known)) or 'none'}"
         raise InvalidError([Fault(words, name or "''") for name in unknown])
 
 
@@ -106,7 +106,7 @@ FILE = "body.json"
 _SPEC: dict[str, Any] = {
     "type": "object",
     "title": "ClusterStateObject",
-    "description": "A workload. Name, Image and Count are the reference document's; docs/specs.md has the others.",
+    "description": "A workload. The state manager defines Name, Image and Count. See docs/specs.md for more fields.",
     "required": ["Name", "Image"],
     "properties": {
         "Name": {"type": "string", "minLength": 1, "maxLength": NAME_MAX},
@@ -148,7 +148,7 @@ def reference_router(front: Front, reading: Reading) -> APIRouter:
         """
         files = await reading.read([(FILE, await _text(request))])
         if files[0].documents > 1:
-            raise InvalidError([Fault("holds more than one workload: submit one at a time")])
+            raise InvalidError([Fault("the body contains more than one workload: submit one at a time")])
         (change,) = await front.apply(files, who(request), ApplyOptions(Kind.WORKLOAD, resolve=resolve))
         response.status_code = 201 if change.change == "created" else 200
         return change

@@ -51,11 +51,11 @@ FAULTS_MAX = 200
 
 HTTP_PROBLEMS = {
     404: ("NotFound", "there is no such path in this API: see /v1/openapi.json"),
-    405: ("MethodNotAllowed", "this path does not take that method: see /v1/openapi.json"),
+    405: ("MethodNotAllowed", "this path does not support that method: see /v1/openapi.json"),
     413: ("TooLarge", "the request is larger than 4 MiB: send fewer files at once"),
     415: (
         "ContentType",
-        "a body needs the header Content-Type: application/json; curl -d calls it a form unless -H says otherwise",
+        "a body needs the header Content-Type: application/json; with curl -d, set it with -H",
     ),
     503: ("Unavailable", "too many large requests at once: try again in a moment"),
 }
@@ -106,7 +106,7 @@ class Incidents:
 def _incident(error: Exception, path: str) -> Response:
     incident = secrets.token_hex(4)
     log.error("request failed", incident=incident, path=path, exc_info=error)
-    text = f"internal error (incident {incident}): a bug in skep; its log tells more under this ID"
+    text = f"internal error (incident {incident}): this is a bug in skep; search the server log for this ID"
     return problem_answer(500, Problem(text, "Bug", incident=incident))
 
 
@@ -123,7 +123,7 @@ async def _on_skep_error(request: Request, error: Exception) -> Response:
 def _bounded(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
     """As many as somebody can mend, and how many more there are."""
     left = len(faults) - FAULTS_MAX
-    return (*faults[:FAULTS_MAX], Fault(f"and {left} more faults")) if left > 0 else faults
+    return (*faults[:FAULTS_MAX], Fault(f"and {left} more errors")) if left > 0 else faults
 
 
 async def _on_bad_request(request: Request, error: Exception) -> Response:
@@ -168,18 +168,18 @@ def problem_json(problem: Problem) -> bytes:
 Responses = dict[int | str, dict[str, Any]]
 
 _WORDS = {
-    400: "No HTTP that this server understands",
-    403: "Over plain HTTP on loopback: asked by a web page, or for another host. Over TLS: not what that role may do",
-    404: "What was named does not exist",
-    405: "The path does not take that method",
-    408: "The request did not come in time",
-    409: "Refused, or changed meanwhile",
-    413: "Larger than 4 MiB",
-    415: "The body is not called JSON by its Content-Type",
-    422: "Every fault of the input at once",
+    400: "Malformed HTTP request",
+    403: "The request comes from a web page, names another host, or is not allowed for the certificate's role",
+    404: "The object does not exist",
+    405: "The path does not support that method",
+    408: "The request timed out",
+    409: "The change was refused, or the object has changed in the meantime",
+    413: "The request is larger than 4 MiB",
+    415: "The Content-Type is not JSON",
+    422: "Invalid input; all errors are listed",
     431: "More than 64 KiB of headers",
-    500: "A bug, with the ID of its log entry",
-    502: "An engine or plugin refused, in its own words",
+    500: "Internal error, with the ID of its log entry",
+    502: "An engine or plugin returned an error",
     503: "Try again later",
 }
 

@@ -26,7 +26,7 @@ SEQ_MAX = 2**63 - 1
 
 _STREAM: dict[int | str, dict[str, Any]] = {
     200: {
-        "description": "Events as they come, each with its number as `id`; an event `gap` where some are missing",
+        "description": "A stream of events, each with its number as `id`. A `gap` event marks missing events.",
         "content": {"text/event-stream": {"schema": {"type": "string"}}},
     }
 }

@@ -149,7 +149,7 @@ class Removal:
 
     def __post_init__(self) -> None:
         if self.cascade and self.orphan:
-            raise InvalidError([Fault("can't be together with cascade: one leaves what the other removes", "orphan")])
+            raise InvalidError([Fault("cannot be combined with cascade", "orphan")])
 
     async def of_key(self, front: Front, key: Key) -> tuple[ChangeView, ...]:
         """A change for each key that goes."""
@@ -166,7 +166,7 @@ class Removal:
         require_one(keys, self.if_generation)
         going = {view.key for view in await front.views(None) if view.removed}.intersection(map(str, keys))
         if going:
-            raise RefusedError(f"being removed with all members: {', '.join(sorted(going))}; nothing was forgotten")
+            raise RefusedError(f"deletion of {', '.join(sorted(going))} is already in progress; nothing was freed")
         return tuple([change for key in keys for change in await self._freed_if_there(front, key)])
 
     async def _freed_if_there(self, front: Front, key: Key) -> tuple[ChangeView, ...]:

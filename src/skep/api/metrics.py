@@ -30,14 +30,14 @@ class MetricsSample:
 
 
 _KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
-    ("skep_members_desired", "Machines or containers that a key shall have.", lambda view: view.desired),
-    ("skep_members_current", "Machines or containers that a key has.", lambda view: view.current),
-    ("skep_members_ready", "Machines or containers of a key that are ready.", lambda view: view.ready),
-    ("skep_members_outdated", "Members of a key that follow an older spec.", lambda view: view.outdated),
-    ("skep_converged", "1 where a key is as its spec wants it.", lambda view: view.converged),
-    ("skep_paused", "1 where roll-outs of a key are paused.", lambda view: bool(view.paused)),
-    ("skep_generation", "Number of a key's spec.", lambda view: view.generation),
-    ("skep_observed_generation", "Number of the spec that was last acted on.", lambda view: view.observed_generation),
+    ("skep_members_desired", "Desired number of machines or containers.", lambda view: view.desired),
+    ("skep_members_current", "Current number of machines or containers.", lambda view: view.current),
+    ("skep_members_ready", "Number of ready machines or containers.", lambda view: view.ready),
+    ("skep_members_outdated", "Number of members created from an earlier template.", lambda view: view.outdated),
+    ("skep_converged", "1 if the object matches its spec.", lambda view: view.converged),
+    ("skep_paused", "1 if the object's rollouts are paused.", lambda view: bool(view.paused)),
+    ("skep_generation", "Generation of the object's spec.", lambda view: view.generation),
+    ("skep_observed_generation", "Generation that was last reconciled.", lambda view: view.observed_generation),
 )
 
 
@@ -56,12 +56,12 @@ class _Once(Collector):
     def collect(self) -> Iterable[Metric]:
         reading = self._reading
         labels = {"version": reading.info.version, "controller": reading.info.controller}
-        yield InfoMetricFamily("skep_build", "Who answers.", labels)
-        yield GaugeMetricFamily("skep_ready", "1 where this process has the term and acts.", float(reading.ready))
+        yield InfoMetricFamily("skep_build", "Version and controller name of the server.", labels)
+        yield GaugeMetricFamily("skep_ready", "1 if this server is the active controller.", float(reading.ready))
         if reading.ready:
             yield from _of_keys(reading.keys)
             yield from _of_clusters(reading.clusters)
-            yield CounterMetricFamily("skep_events", "Events since the state directory was made.", reading.events)
+            yield CounterMetricFamily("skep_events", "Events since the state directory was created.", reading.events)
 
 
 def _of_keys(views: tuple[KeyView, ...]) -> Iterator[Metric]:
@@ -77,7 +77,7 @@ def _of_keys(views: tuple[KeyView, ...]) -> Iterator[Metric]:
 def _ages(views: tuple[KeyView, ...]) -> Metric:
     """A key that was never looked at has no age."""
     gauge = GaugeMetricFamily(
-        "skep_observation_age_seconds", "Time since the last look at a key.", labels=("kind", "name")
+        "skep_observation_age_seconds", "Time since the object was last observed.", labels=("kind", "name")
     )
     for view in views:
         if view.observed_age_s >= 0:
@@ -86,9 +86,7 @@ def _ages(views: tuple[KeyView, ...]) -> Metric:
 
 
 def _conditions(views: tuple[KeyView, ...]) -> Metric:
-    gauge = GaugeMetricFamily(
-        "skep_condition", "1 where a condition of a key is true.", labels=("kind", "name", "type")
-    )
+    gauge = GaugeMetricFamily("skep_condition", "1 if the object's condition is true.", labels=("kind", "name", "type"))
     for view in views:
         for condition in view.conditions:
             gauge.add_metric((view.kind, view.name, str(condition.type)), float(condition.status))
@@ -98,7 +96,9 @@ def _conditions(views: tuple[KeyView, ...]) -> Metric:
 def _of_clusters(views: tuple[ClusterView, ...]) -> Iterator[Metric]:
     engines = GaugeMetricFamily("skep_cluster_engines", "Engines of a cluster by state.", labels=("cluster", "state"))
     split = GaugeMetricFamily(
-        "skep_cluster_partitioned", "1 where so many engines are silent that none is given up.", labels=("cluster",)
+        "skep_cluster_partitioned",
+        "1 if so many engines are unreachable that skep assumes a network partition.",
+        labels=("cluster",),
     )
     for view in views:
         states = Counter(engine.state for engine in view.engines)

@@ -167,9 +167,9 @@ def strict_json(raw: bytes) -> Any:
     except json.JSONDecodeError:
         raise
     except UnicodeError as error:
-        raise _fault("this is not UTF-8, or has half a surrogate pair") from error
+        raise _fault("the body is not UTF-8, or has an unpaired surrogate") from error
     except RecursionError as error:
-        raise _fault("its values are nested too deeply") from error
+        raise _fault("values are nested too deeply") from error
     except ValueError as error:  # an integer of thousands of digits
         raise _fault("a number has too many digits") from error
     return value
@@ -184,9 +184,9 @@ class _Objects:
     def __call__(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         self._count += 1
         if self._count > OBJECTS_MAX:
-            raise _fault(f"it has at most {OBJECTS_MAX} objects")
+            raise _fault(f"a body may have at most {OBJECTS_MAX} objects")
         if len(pairs) > FIELDS_MAX:
-            raise _fault(f"an object has at most {FIELDS_MAX} fields")
+            raise _fault(f"an object may have at most {FIELDS_MAX} fields")
         made = dict(pairs)
         if len(made) < len(pairs):
             raise _fault("a field is written twice")
@@ -194,7 +194,7 @@ class _Objects:
 
 
 def _no_constant(name: str) -> NoReturn:
-    raise _fault(f"{name} is not a number that JSON has")
+    raise _fault(f"{name} is not a valid JSON number")
 
 
 def _fault(message: str) -> json.JSONDecodeError:

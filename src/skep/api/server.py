@@ -45,7 +45,7 @@ def listen_unix(path: Path, flag: str = "--socket") -> socket.socket:
     RefusedError: somebody listens there, something else lies there, or the path is too long; `flag` sets another.
     """
     if len(os.fsencode(path)) > PATH_BYTES_MAX:
-        raise RefusedError(f"{path} is longer than a socket's path may be ({PATH_BYTES_MAX} bytes): set {flag}")
+        raise RefusedError(f"the socket path {path} is longer than {PATH_BYTES_MAX} bytes: set {flag}")
     try:
         with _one_at_a_time(path.parent):
             _clear(path, flag)
@@ -72,10 +72,10 @@ def _clear(path: Path, flag: str) -> None:
     except FileNotFoundError:
         return
     if not stat.S_ISSOCK(mode):
-        raise RefusedError(f"{path} exists and is no socket: move it away, or set {flag}")
+        raise RefusedError(f"{path} exists and is not a socket: move it away, or set {flag}")
     holder = _holder(path)
     if holder:
-        raise RefusedError(f"{holder} listens on {path} already: stop it, or set {flag}")
+        raise RefusedError(f"{holder} is already listening on {path}: stop it, or set {flag}")
     path.unlink()
 
 
@@ -201,7 +201,7 @@ class PatientProtocol(HttpToolsProtocol):
 
     def on_headers_complete(self) -> None:
         if not self.url.startswith(b"/"):  # absolute-form, authority-form: for proxies, and this is none
-            self.scope["state"]["refused"] = (403, Problem("only a path can be asked for here", "Forbidden"))
+            self.scope["state"]["refused"] = (403, Problem("proxy requests are not supported", "Forbidden"))
             self.url = b"/"
         head_bytes = len(self.url) + sum(len(name) + len(value) for name, value in self.headers)
         if head_bytes > HEAD_BYTES_MAX:
@@ -219,7 +219,7 @@ class PatientProtocol(HttpToolsProtocol):
         self._stop_clock()
 
     def send_400_response(self, msg: str) -> None:
-        self._refuse(400, Problem("this is no HTTP/1.1 that this server understands", "Invalid"))
+        self._refuse(400, Problem("the request is not valid HTTP/1.1", "Invalid"))
 
     def pause_writing(self) -> None:
         super().pause_writing()
@@ -244,7 +244,7 @@ class PatientProtocol(HttpToolsProtocol):
 
     def _too_late(self) -> None:
         self._deadline = None
-        self._refuse(408, Problem(f"the request did not come within {self.config.patience.request_s:g} s", "TooSlow"))
+        self._refuse(408, Problem(f"the request timed out after {self.config.patience.request_s:g} s", "TooSlow"))
 
     def _refuse(self, status: int, problem: Problem) -> None:
         """Answer where that can be understood, and close."""

@@ -29,12 +29,12 @@ from skep.specs.endpoints import listen_address
 
 PLAIN_ANSWER = (
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"
-    b"this port speaks HTTPS: write https://\n"
+    b"this port speaks HTTPS: use https://\n"
 )
 """To those who speak plain HTTP, for whom an alert is noise."""
 
-NO_CERTIFICATE = "it shows no client certificate"
-PLAIN_HTTP = "it speaks plain HTTP"
+NO_CERTIFICATE = "no client certificate was sent"
+PLAIN_HTTP = "the client uses plain HTTP"
 
 
 class HandshakeError(ssl.SSLError):
@@ -95,15 +95,15 @@ class WatchedContext(ssl.SSLContext):
 
 _EXPIRED = 10
 _VERIFICATION = {
-    2: "its certificate is not signed by our CA of clients",
-    7: "its certificate is not signed by our CA of clients",
-    9: "its certificate is not valid yet",
-    _EXPIRED: "its certificate has expired",
-    18: "its certificate is not signed by our CA of clients",
-    19: "its certificate is not signed by our CA of clients",
-    20: "its certificate is not signed by our CA of clients",
-    21: "its certificate is not signed by our CA of clients",
-    26: "its certificate is not for clients",
+    2: "the client certificate is not signed by the client CA",
+    7: "the client certificate is not signed by the client CA",
+    9: "the client certificate is not valid yet",
+    _EXPIRED: "the client certificate has expired",
+    18: "the client certificate is not signed by the client CA",
+    19: "the client certificate is not signed by the client CA",
+    20: "the client certificate is not signed by the client CA",
+    21: "the client certificate is not signed by the client CA",
+    26: "the certificate is not valid for client authentication",
 }
 """X509_V_ERR_ of OpenSSL."""
 
@@ -111,8 +111,8 @@ _REASONS = {
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": NO_CERTIFICATE,
     "HTTP_REQUEST": PLAIN_HTTP,
     "HTTPS_PROXY_REQUEST": PLAIN_HTTP,
-    "UNSUPPORTED_PROTOCOL": "it offers no TLS as new as 1.2",
-    "WRONG_VERSION_NUMBER": "what it speaks is no TLS",
+    "UNSUPPORTED_PROTOCOL": "the client does not support TLS 1.2 or later",
+    "WRONG_VERSION_NUMBER": "the client does not use TLS",
 }
 
 
@@ -120,15 +120,15 @@ def handshake_fault(error: Exception) -> str:
     """Why a handshake failed, without anything that the other side could have chosen."""
     cause = error.cause if isinstance(error, HandshakeError) else error
     if isinstance(cause, ssl.SSLCertVerificationError):
-        return _VERIFICATION.get(cause.verify_code, f"its certificate is not accepted: {cause.verify_message}")
+        return _VERIFICATION.get(cause.verify_code, f"the client certificate is invalid: {cause.verify_message}")
     if not isinstance(cause, OSError):
-        return f"its certificate can't be read ({type(cause).__name__})"
+        return f"the client certificate can't be read ({type(cause).__name__})"
     if not isinstance(cause, ssl.SSLError):
         full = cause.errno in (errno.EMFILE, errno.ENFILE)
-        return "too many files are open here" if full else "it hung up, or did not end the handshake in time"
+        return "too many open files" if full else "the client disconnected, or the handshake timed out"
     reason = getattr(cause, "reason", None) or "unknown"
     if "ALERT" in reason:
-        return f"it does not take our certificate ({reason})"
+        return f"the client rejected the server certificate ({reason})"
     return _REASONS.get(reason, f"TLS failed ({reason})")
 
 
@@ -139,7 +139,7 @@ log = structlog.get_logger()
 LOOK_EVERY_S = 2.0
 """How long a renewed certificate may go unnoticed: three stats, and only while somebody is connected, or connects."""
 
-CLIENT_CA = "CA of clients"
+CLIENT_CA = "client CA"
 
 _CERTIFICATE = re.compile(r"BEGIN [A-Z ]*CERTIFICATE-----(.+?)-----END", re.DOTALL)
 
@@ -192,7 +192,7 @@ class Certificates:
             client_cas = _certificates_in(_text(self.files.client_ca, CLIENT_CA))
             self._context = server_context(self.files)
         except RefusedError as error:
-            log.warning("renewed certificates are of no use, the old ones stay", reason=str(error))
+            log.warning("cannot load the renewed certificates; keeping the old ones", reason=str(error))
             return
         log.info("certificates were renewed", cert=self.files.cert, client_ca=self.files.client_ca)
         before, self.client_cas = self.client_cas, client_cas
@@ -216,12 +216,12 @@ def server_context(files: ServerFiles) -> ssl.SSLContext:
 def _load_own(context: ssl.SSLContext, files: ServerFiles) -> None:
     _text(files.cert, "certificate")
     if "ENCRYPTED" in _text(files.key, "key"):
-        raise RefusedError(f"the key {files.key} has a passphrase, which nobody is there to type: give one without")
+        raise RefusedError(f"the key {files.key} has a passphrase, which is not supported: use an unencrypted key")
     try:
         context.load_cert_chain(files.cert, files.key, password="")
     except OSError as error:
         raise RefusedError(
-            f"{files.key} is not the key of the certificate {files.cert}, or one of them is no PEM: {_reason(error)}"
+            f"{files.key} is not the key of the certificate {files.cert}, or one of them is not PEM: {_reason(error)}"
         ) from error
 
 
@@ -230,7 +230,7 @@ def _load_ca(context: ssl.SSLContext, path: str) -> None:
     try:
         context.load_verify_locations(path)
     except OSError as error:
-        raise RefusedError(f"the CA of clients {path} holds no certificate in PEM: {_reason(error)}") from error
+        raise RefusedError(f"the client CA {path} contains no PEM certificate: {_reason(error)}") from error
 
 
 def _reason(error: OSError) -> str:
@@ -343,7 +343,7 @@ class TlsProtocol(PatientProtocol):
         """Close the connection in place of an answer to this request: nobody has looked at it, and whoever has a
         certificate of the new CA asks again."""
         self.shutdown()
-        self.scope["state"]["refused"] = (403, Problem("the CA of clients was replaced", "Forbidden"))
+        self.scope["state"]["refused"] = (403, Problem("the client CA was replaced", "Forbidden"))
         super().on_headers_complete()
 
     def shutdown(self) -> None:
@@ -418,7 +418,7 @@ class Door:
         parted = self._connected()
         for protocol in parted:
             protocol.shutdown()
-        log.info("the CA of clients was replaced: open connections end", count=len(parted))
+        log.info("the client CA was replaced; closing open connections", count=len(parted))
 
     def _is_trusted(self, client_cas: frozenset[str]) -> bool:
         self._certificates.look()

@@ -35,7 +35,7 @@ def device_in_full(given: Json) -> object:
     permissions = rest.pop() if rest and not rest[-1].startswith("/") else PERMISSIONS
     if not all(_is_path(path) for path in (source, *rest)) or len(rest) > 1 or _permission_fault(permissions):
         raise ValueError(
-            "must look like /dev/fuse, /dev/fuse:rw or /dev/sda:/dev/xvda:r; others are written as objects"
+            "must look like /dev/fuse, /dev/fuse:rw or /dev/sda:/dev/xvda:r; otherwise use the object form"
         )
     return {"Source": source, "Target": rest[0] if rest else source, "Permissions": permissions}
 
@@ -48,7 +48,7 @@ def gpus_in_full(given: Json) -> object:
         return given
     match = _GPU_LIST.fullmatch(given)
     if match is None:
-        raise ValueError("must look like all, 2 or device=0,1; drivers and capabilities are written as an object")
+        raise ValueError("must look like all, 2 or device=0,1; use the object form for a driver or capabilities")
     return {"DeviceIDs": tuple(match[2].split(","))}
 
 
@@ -62,7 +62,7 @@ def _path_fault(path: str) -> str:
 
 def _permission_fault(permissions: str) -> str:
     known = bool(permissions) and set(permissions) <= set(PERMISSIONS) and len(set(permissions)) == len(permissions)
-    return "" if known else "must be some of r, w and m, each once"
+    return "" if known else "must be a combination of r, w and m, without repeats"
 
 
 def _in_order(permissions: str) -> str:

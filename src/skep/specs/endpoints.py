@@ -10,7 +10,7 @@ _PASSWORD = re.compile(r"(//[^/:@,]*):[^,]*@")
 _LISTENING = re.compile(r"([^:/@\s\[\]]*|\[[^/@\s\[\]]+\]):([0-9]{1,5})")
 
 WANTED = (
-    "want unix:///PATH, tcp://HOST:PORT, http://HOST:PORT, https://HOST:PORT, ssh://[USER@]HOST[:PORT][/SOCKET] or "
+    "use unix:///PATH, tcp://HOST:PORT, http://HOST:PORT, https://HOST:PORT, ssh://[USER@]HOST[:PORT][/SOCKET] or "
     "context://NAME"
 )
 
@@ -45,13 +45,13 @@ def ssh_target(endpoint: str) -> SshTarget:
     parts = urlsplit(endpoint)
     host, user = _as_written(parts), unquote(parts.username or "")
     if parts.password is not None:
-        raise ValueError("a password can't stand in it: use a key")
+        raise ValueError("passwords are not supported: use an SSH key")
     if not host or parts.port == 0:
         raise ValueError(WANTED)
     if host.startswith("-") or user.startswith("-"):
-        raise ValueError("ssh would take its host or user for an option")
+        raise ValueError("the host and the user must not start with a dash")
     if parts.query or parts.fragment:
-        raise ValueError("nothing may follow the path of the socket")
+        raise ValueError("a query or fragment is not allowed after the socket path")
     return SshTarget(host, user, parts.port or 0, unquote(parts.path.rstrip("/")))
 
 
@@ -75,7 +75,7 @@ def _check_address(parts: SplitResult) -> None:
     if not parts.hostname or parts.port == 0:
         raise ValueError(WANTED)
     if parts.path.strip("/") or parts.query or parts.fragment or parts.username is not None:
-        raise ValueError("only a host and a port can stand in it")
+        raise ValueError("only a host and a port are allowed")
 
 
 def loopback_address(text: str) -> tuple[str, int]:
@@ -86,10 +86,10 @@ def loopback_address(text: str) -> tuple[str, int]:
     host, port = listen_address(text)
     host = "127.0.0.1" if host.lower() == "localhost" else host
     if not host:
-        raise ValueError(f'must be HOST:PORT, as 127.0.0.1:8080, not "{text}"')
+        raise ValueError(f'must be HOST:PORT, such as 127.0.0.1:8080, not "{text}"')
     if not _is_loopback(host):
         raise ValueError(
-            f"must be a loopback address, as 127.0.0.1, not {host}: whoever reaches it may start containers"
+            f"must be a loopback address, such as 127.0.0.1, not {host}: anyone who can connect can start containers"
         )
     return host, port
 
@@ -101,7 +101,7 @@ def listen_address(text: str) -> tuple[str, int]:
     """
     match = _LISTENING.fullmatch(text)
     if match is None or int(match[2]) > 65535:
-        raise ValueError(f'must be HOST:PORT, as 127.0.0.1:8080, not "{text}"')
+        raise ValueError(f'must be HOST:PORT, such as 127.0.0.1:8080, not "{text}"')
     return match[1].strip("[]"), int(match[2])
 
 

@@ -91,8 +91,8 @@ def hidden_faults(parsed: ParsedSpec) -> tuple[Fault, ...]:
     """A fault for each value that is the hidden form of one: stored, it would take the place of the real value."""
     return tuple(
         Fault(
-            "is the hidden form of a value, as a viewer sees it, and not the value: write the value, or take the spec "
-            "from `inspect` of a user who may change it",
+            "is the hash that viewers see in place of a hidden value: write the real value, or run `inspect` "
+            "as an admin to get the full spec",
             path,
             parsed.file,
             parsed.line_of(path),

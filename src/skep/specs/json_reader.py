@@ -89,9 +89,9 @@ class UnreadableError(Exception):
 def number_fault(text: str) -> str:
     """Why the JSON number `text` can't be taken; empty when it can. InfraKit reads all numbers as float64."""
     if len(text) > NUMBER_MAX:
-        return f"numbers have at most {NUMBER_MAX} characters"
+        return f"a number may have at most {NUMBER_MAX} characters"
     if abs(float(text)) == float("inf"):
-        return f"{text} is out of the range of numbers"
+        return f"{text} is out of range"
     return ""
 
 
@@ -100,7 +100,7 @@ def string_fault(string: str) -> str:
     if "\0" in string:
         return "the character \\u0000 is not allowed"
     if not string.isascii() and any("\ud800" <= char <= "\udfff" for char in string):
-        return "half a surrogate pair is not a character"
+        return "an unpaired surrogate is not allowed"
     return ""
 
 
@@ -243,11 +243,11 @@ class _Reader:
         line = self._line()
         self._count += 1
         if self._count > NODES_MAX:
-            raise UnreadableError(f"a file has at most {NODES_MAX} values", line)
+            raise UnreadableError(f"a file may have at most {NODES_MAX} values", line)
         char = self._text[self._at : self._at + 1]
         if char in ("{", "["):
             if depth >= DEPTH_MAX:
-                raise UnreadableError(f"a document has at most {DEPTH_MAX} levels", line)
+                raise UnreadableError(f"a document may have at most {DEPTH_MAX} levels", line)
             return self._object(depth, line) if char == "{" else self._list(depth, line)
         return self._scalar(char, line)
 
@@ -259,7 +259,7 @@ class _Reader:
             text, name = self._string()
             self._expect(":")
             if len(name) > KEY_MAX:
-                raise UnreadableError(f"a key has at most {KEY_MAX} characters", key_line)
+                raise UnreadableError(f"a key may have at most {KEY_MAX} characters", key_line)
             fields.append(Field(name, text, key_line, self._value(depth + 1)))
         self._repeats.add(fields)
         return Node(Shape.OBJECT, line, fields=tuple(fields))

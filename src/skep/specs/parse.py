@@ -102,7 +102,9 @@ def _read_all(
 def require_one(keys: Sequence[Key], if_generation: int | None) -> None:
     """InvalidError where a condition on a generation comes with more than one key: each has generations of its own."""
     if if_generation is not None and len(keys) != 1:
-        raise InvalidError([Fault(f"goes with one group or workload, and the files hold {len(keys)}", "ifGeneration")])
+        raise InvalidError(
+            [Fault(f"requires exactly one group or workload, but the files contain {len(keys)}", "ifGeneration")]
+        )
 
 
 def _outcome(file: SourceFile) -> _Outcome:
@@ -128,14 +130,14 @@ def _in(file: SourceFile, faults: Sequence[Fault]) -> tuple[Fault, ...]:
 
 
 def _of_another_kind(file: SourceFile, told: str, line: int, kind: Kind | None) -> Fault:
-    return Fault(f"is a {told}, and only a {kind} is taken here", file=file.name, line=line)
+    return Fault(f"is a {told}, but only a {kind} is accepted here", file=file.name, line=line)
 
 
 def _read(file: SourceFile) -> Reading:
     """The trees of a file: JSON by its name or first character, else YAML; YAML in flow style starts like JSON."""
     text = file.text.removeprefix("\ufeff")
     if len(text) > TEXT_MAX:
-        return Reading(faults=[Fault(f"a file has at most {TEXT_MAX} characters, not {len(text)}")])
+        return Reading(faults=[Fault(f"a file may have at most {TEXT_MAX} characters, not {len(text)}")])
     if any("\ud800" <= char <= "\udfff" for char in text):
         return Reading(faults=[Fault("the file is not UTF-8 text")])
     named = file.name.lower().endswith(".json")

@@ -337,15 +337,15 @@ def _unknown(model: type[Properties], items: Sequence[Field], path: Path) -> lis
     aliases = {_alias(model, name).casefold(): _alias(model, name) for name in model.model_fields}
     faults = [_unknown_field(aliases, item, path) for item in items[:UNKNOWN_MAX]]
     if len(items) > UNKNOWN_MAX:
-        left = f"has {len(items) - UNKNOWN_MAX} more fields that are none here"
+        left = f"has {len(items) - UNKNOWN_MAX} more unknown fields"
         faults.append(Fault(left, path, "", items[UNKNOWN_MAX].line))
     return faults
 
 
 def _unknown_field(aliases: Mapping[str, str], item: Field, path: Path) -> Fault:
     close = get_close_matches(item.name.casefold(), aliases, 1, ALIKE_MIN) if len(item.name) <= GUESSED_MAX else []
-    told = f"did you mean {aliases[close[0]]}?" if close else f"there are {listed(tuple(aliases.values()))}"
-    return Fault(f"is not a field here; {told}", under(path, item.name), "", item.line)
+    told = f"did you mean {aliases[close[0]]}?" if close else f"valid fields are {listed(tuple(aliases.values()))}"
+    return Fault(f"unknown field; {told}", under(path, item.name), "", item.line)
 
 
 def prefixed(

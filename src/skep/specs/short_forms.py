@@ -42,7 +42,7 @@ def name_fault(name: str) -> str:
     if len(name) > NAME_MAX:
         return f"must have at most {NAME_MAX} characters"
     if not _NAME.fullmatch(name):
-        return "must have only letters, digits and, inside, - _ ."
+        return "must have only letters, digits and - _ . and must start and end with a letter or digit"
     return ""
 
 
@@ -55,8 +55,8 @@ def image_fault(image: str) -> str:
     if _IMAGE.fullmatch(image):
         return ""
     if _IMAGE.fullmatch(image.lower()):
-        return "is no image reference: the name must be lower case"
-    return "is no image reference such as nginx, nginx:1.27 or registry.example.com:5000/team/web:1"
+        return "is not a valid image reference: the name must be lower case"
+    return "must be an image reference such as nginx, nginx:1.27 or registry.example.com:5000/team/web:1"
 
 
 def constraint_fault(constraint: str) -> str:
@@ -70,7 +70,7 @@ def constraint_fault(constraint: str) -> str:
             " node.labels.NAME or engine.labels.NAME"
         )
     if match[1].lower() == "node.role" and match[3].lower() not in ("manager", "worker"):
-        return "node.role is manager or worker"
+        return "node.role must be manager or worker"
     return ""
 
 
@@ -79,9 +79,9 @@ def label_fault(name: str) -> str:
     if not name:
         return "a label needs a name"
     if name.startswith(_LABELS_OF_OTHERS[0]) or name == _LABEL_OF_STATE:
-        return "is a label of skep's own"
+        return "is reserved for skep"
     if name.startswith(_LABELS_OF_OTHERS[1]):
-        return "is in the namespace of Docker itself"
+        return "is reserved for Docker"
     return ""
 
 
@@ -123,7 +123,7 @@ def port(given: Json) -> object:
     match = _PORT.fullmatch(given)
     if match is None:
         raise ValueError(
-            'must look like 80, "8080:80" or "8080:80/udp"; Swarm has no addresses and skep no ranges here'
+            'must look like 80, "8080:80" or "8080:80/udp"; host addresses and port ranges are not supported'
         )
     return {"Target": int(match[2]), "Published": int(match[1] or 0), "Protocol": match[3] or "tcp"}
 
@@ -177,7 +177,7 @@ def _pairs(given: Json, wanted: str, *, bare: bool) -> object:
         if not VARIABLE.fullmatch(name) or not (equals or bare):
             faults.append(Fault(wanted, f"[{index}]"))
         elif name in pairs:
-            faults.append(Fault("names what is named above", f"[{index}]"))
+            faults.append(Fault("duplicate name", f"[{index}]"))
         pairs[name] = value
     if faults:
         raise InvalidError(faults)

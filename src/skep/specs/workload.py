@@ -104,7 +104,7 @@ class RollingPart(Properties):
         yield from both_zero(given)
         ready_s, deadline_s = _seconds(given, "MinReady", 0.0), _seconds(given, "ProgressDeadline", PROGRESS_DEADLINE_S)
         if 0 < deadline_s <= ready_s:
-            yield Fault("must be shorter than ProgressDeadline, which is 10m where it is not written", "MinReady")
+            yield Fault("must be shorter than ProgressDeadline (default 10m)", "MinReady")
 
     def spec(self) -> Rolling:
         return Rolling(
@@ -137,9 +137,9 @@ def faults_of_global(updating: object) -> Iterator[Fault]:
     if not isinstance(updating, Mapping):
         return
     if updating.get("MaxSurge", 0) not in _NONE:
-        yield Fault("must be 0 with Mode global: each node runs one", "Updating.MaxSurge")
+        yield Fault("must be 0 with Mode global: each node runs one replica", "Updating.MaxSurge")
     if updating.get("MaxUnavailable") in _NONE:
-        yield Fault("must be at least 1 with Mode global: each node runs one", "Updating.MaxUnavailable")
+        yield Fault("must be at least 1 with Mode global: each node runs one replica", "Updating.MaxUnavailable")
 
 
 # --- Workloads, as /submit takes them and with what a Swarm service has besides, to `WorkloadSpec`.
@@ -250,7 +250,7 @@ def _mount_type(source: str) -> Literal["volume", "bind"]:
 
 def _source_faults(type_: object, source: str) -> Iterator[Fault]:
     if type_ == "bind" and not source.startswith("/"):
-        yield Fault("must be an absolute path of the node for Type bind", "Source")
+        yield Fault("must be an absolute path on the node for Type bind", "Source")
     if type_ == "tmpfs" and source:
         yield Fault("is not used with Type tmpfs; leave it out", "Source")
     if type_ == "volume" and source and not _VOLUME.fullmatch(example(source)):
@@ -314,7 +314,7 @@ def _test_fault(test: tuple[object, ...]) -> str:
         case ("NONE" | "CMD-SHELL" | "CMD", *_):
             return "takes one line after CMD-SHELL, a command after CMD, nothing after NONE"
         case _:
-            return "must be a line for the shell, or a list from CMD, CMD-SHELL or NONE on"
+            return "must be a shell command, or a list that starts with CMD, CMD-SHELL or NONE"
 
 
 class FilePart(Properties):
@@ -340,7 +340,7 @@ class RestartPart(Properties):
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         if given.get("Policy") == "never" and "Window" in given:
-            yield Fault("is not used with Policy never, whose tries are counted for ever; leave it out", "Window")
+            yield Fault("is not used with Policy never, which never resets the attempts; leave it out", "Window")
 
     def spec(self) -> Restart:
         return Restart(self.max_attempts, self.window, self.policy)
@@ -432,7 +432,7 @@ def _is_job(restart: object) -> bool:
 def _count_faults(given: Mapping[str, object]) -> Iterator[Fault]:
     everywhere = given.get("Mode") == "global"
     if everywhere and "Count" in given:
-        yield Fault("is not used with Mode global, which runs one on each node; leave it out", "Count")
+        yield Fault("is not used with Mode global, which runs one replica on each node; leave it out", "Count")
     if not everywhere and "Count" not in given:
         yield Fault("is required", "Count")
 

@@ -60,7 +60,7 @@ _NOT_FINITE = re.compile(r"[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)")
 def read_yaml(text: str) -> Reading:
     """All documents of `text`, empty ones left out; what follows a mistake of syntax is not read."""
     if len(text) > TEXT_MAX:
-        return Reading(faults=[Fault(f"a YAML file has at most {TEXT_MAX} characters, not {len(text)}")])
+        return Reading(faults=[Fault(f"a YAML file may have at most {TEXT_MAX} characters, not {len(text)}")])
     reading = Reading()
     try:
         _Reader(text, reading).documents()
@@ -106,7 +106,7 @@ class _Reader:
         if isinstance(event, ScalarEvent):
             return self._scalar(event, line)
         if depth >= DEPTH_MAX:
-            raise UnreadableError(f"a document has at most {DEPTH_MAX} levels", line)
+            raise UnreadableError(f"a document may have at most {DEPTH_MAX} levels", line)
         if isinstance(event, SequenceStartEvent):
             return Node(Shape.LIST, line, items=tuple(self._items(depth)))
         fields = tuple(self._fields(depth))
@@ -132,7 +132,7 @@ class _Reader:
         if key == "<<" and event.style is None:
             self._reading.fault("merge keys (<<) are not part of YAML 1.2; write the fields out", _line(event))
         if len(key) > KEY_MAX:
-            raise UnreadableError(f"a key has at most {KEY_MAX} characters", _line(event))
+            raise UnreadableError(f"a key may have at most {KEY_MAX} characters", _line(event))
         if fault := string_fault(key):
             self._reading.fault(fault, _line(event))
         return key
@@ -141,11 +141,11 @@ class _Reader:
         node = self._anchors.get(event.anchor)
         if node is None:
             raise UnreadableError(
-                f"the anchor {str(event.anchor)[:SHOWN_MAX]} is not defined above, or holds itself", line
+                f"the anchor {str(event.anchor)[:SHOWN_MAX]} is not defined above, or refers to itself", line
             )
         self._counted(_size(node), line)
         if depth + _height(node) > DEPTH_MAX:
-            raise UnreadableError(f"a document has at most {DEPTH_MAX} levels", line)
+            raise UnreadableError(f"a document may have at most {DEPTH_MAX} levels", line)
         return node
 
     def _scalar(self, event: ScalarEvent, line: int) -> Node:
@@ -167,7 +167,7 @@ class _Reader:
     def _counted(self, nodes: int, line: int) -> None:
         self._count += nodes
         if self._count > VALUES_MAX:
-            raise UnreadableError(f"a YAML file has at most {VALUES_MAX} values, aliases written out", line)
+            raise UnreadableError(f"a YAML file may have at most {VALUES_MAX} values after expanding aliases", line)
 
 
 def _size(node: Node) -> int:
@@ -197,7 +197,7 @@ def _number(text: str, line: int) -> str:
     if _JSON_NUMBER.fullmatch(text):
         return text
     if _NOT_FINITE.fullmatch(text):
-        raise UnreadableError(f"{text} is not a number that JSON has; for a string, put it in quotes", line)
+        raise UnreadableError(f"{text} is not a valid JSON number; for a string, put it in quotes", line)
     if _INTEGER.fullmatch(text) and text.lstrip("+-").startswith("0"):
         raise UnreadableError(f"{text} is octal to some and decimal to others; write it as 0o… or in quotes", line)
     if _OCTAL.fullmatch(text) or _HEXADECIMAL.fullmatch(text):

@@ -44,9 +44,9 @@ def back_up(folder: Path, target: Path) -> Copied:
     check_library(apsw.sqlite_lib_version())
     store = folder / STORE
     if not store.is_file():
-        raise NotFoundError(f"there is nothing to back up: {folder} holds no {STORE}; --state-dir names another one")
+        raise NotFoundError(f"there is nothing to back up: {folder} contains no {STORE}; check --state-dir")
     _check_target(target, store)
-    with _told(f"can't back {folder} up to {target}"):
+    with _told(f"can't back up {folder} to {target}"):
         draft = target.with_name(f".{target.name}.draft")
         try:
             with closing(_opened(store)) as source:
@@ -97,14 +97,14 @@ def _check_target(target: Path, store: Path) -> None:
         raise RefusedError(f"{target} is the store itself: name another file")
     with target.open("rb") as file:
         if file.read(len(_MAGIC)) not in (_MAGIC, b""):
-            raise RefusedError(f"{target} is there, and is no backup: name another file")
+            raise RefusedError(f"{target} exists and is not a backup: name another file")
 
 
 def _check_empty(folder: Path, force: bool) -> None:
     there = sorted({path.name for path in folder.iterdir()} - _NOT_EMPTY_WITH)
     if there and not force:
         named = ", ".join(there[:5]) + (f" and {len(there) - 5} more" if len(there) > 5 else "")
-        raise RefusedError(f"{folder} is not empty ({named}): --force restores the backup in place of what is there")
+        raise RefusedError(f"{folder} is not empty ({named}): use --force to overwrite its state")
 
 
 def _unpacked(source: Path, draft: Path, folder: Path) -> Copied:
@@ -133,14 +133,14 @@ def _checked(source: Path) -> apsw.Connection:
         (version,) = next(connection.execute("PRAGMA user_version"))
         tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
         if not {"document", "fence"} <= tables:
-            raise RefusedError(f"{source} is no backup of skep")
+            raise RefusedError(f"{source} is not a skep backup")
         if version > len(MIGRATIONS):
-            raise RefusedError(f"a newer skep wrote the backup {source}: restore it with that one")
+            raise RefusedError(f"a newer skep wrote the backup {source}: restore it with that version")
         if [row[0] for row in connection.execute("PRAGMA integrity_check")] != ["ok"]:
             raise RefusedError(f"the backup {source} is damaged")
     except apsw.NotADBError as error:
         connection.close()
-        raise RefusedError(f"{source} is no backup of skep") from error
+        raise RefusedError(f"{source} is not a skep backup") from error
     except apsw.CorruptError as error:
         connection.close()
         raise RefusedError(f"the backup {source} is damaged") from error

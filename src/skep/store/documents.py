@@ -158,7 +158,7 @@ def decode(kind: type[T], value: bytes) -> T:
         stored = msgspec.json.decode(value, type=_Stored)
         if stored.format != FORMAT:
             raise RefusedError(
-                f"the store holds a document of format {stored.format}, and this skep knows format {FORMAT}: "
+                f"the store holds a document of format {stored.format}, but this skep supports format {FORMAT}: "
                 "run the skep that wrote it, or a newer one"
             )
         return msgspec.json.decode(stored.body, type=kind)
@@ -189,7 +189,7 @@ def _in_part(key: Key, value: bytes, error: SkepError) -> SpecDocument:
         spec=spec,
         history=history,
         paused=None,
-        fault=f"its stored spec can't be read ({why}): apply a mended one, or delete the {key.kind}",
+        fault=f"the stored spec can't be read ({why}): apply a corrected spec, or delete the {key.kind}",
     )
 
 

@@ -69,8 +69,8 @@ def check_version(key: str, stored: int, version: int | None) -> None:
     """ConflictError when `stored` (0: not there) is not the version that was expected; None expects nothing."""
     if version is None or version == stored:
         return
-    found = f"it has version {stored}" if stored else "it is not there"
-    raise ConflictError(f"{key} was expected {f'at version {version}' if version else 'not to exist'}, and {found}")
+    found = f"it has version {stored}" if stored else "it does not exist"
+    raise ConflictError(f"{key} was expected {f'at version {version}' if version else 'not to exist'}, but {found}")
 
 
 # --- A store that forgets: for tests and simulations.

@@ -184,7 +184,7 @@ class SqliteStore:
 
     def _commit(self, writes: Sequence[_Write]) -> None:
         if why := self.displaced():
-            raise UnavailableError(f"nothing can be written: {why}")
+            raise UnavailableError(f"cannot write to the store: {why}")
         with self._transaction() as connection:
             for write in writes:
                 write.run(connection)
@@ -246,7 +246,7 @@ def check_library(version: str) -> None:
     """RefusedError when the SQLite that was linked could corrupt the store."""
     if tuple(int(part) for part in version.split(".")) < LIBRARY_VERSION_MIN:
         raise RefusedError(
-            f"SQLite {version} can corrupt its database (WAL reset, mended in 3.51.3): install apsw's wheel"
+            f"SQLite {version} can corrupt its database (WAL reset, fixed in 3.51.3): install apsw's wheel"
         )
 
 
@@ -255,8 +255,8 @@ def migrate(connection: apsw.Connection, steps: Sequence[str] = MIGRATIONS) -> N
     found = _number(connection, "PRAGMA user_version")
     if found > len(steps):
         raise RefusedError(
-            f"the store {connection.filename} has format {found}, and this skep knows formats up to {len(steps)}: "
-            "a newer skep wrote it; start that one"
+            f"the store {connection.filename} has format {found}, but this skep supports formats up to {len(steps)}: "
+            "run the newer skep that wrote it"
         )
     for number in range(found, len(steps)):
         connection.execute(f"BEGIN IMMEDIATE; {steps[number]}; PRAGMA user_version = {number + 1}; COMMIT")

@@ -51,8 +51,8 @@ def make_private(store: Path, chosen_with: str = "--state-dir") -> None:
             _close(folder, status)
         elif stat.S_IMODE(status.st_mode) & OTHERS_WRITE:
             raise RefusedError(
-                f"other users may write to {folder}, which holds more than skep's state: chmod go-w {folder}, or "
-                f"choose a folder of its own with {chosen_with}"
+                f"other users may write to {folder}, which is not used by skep alone: run chmod go-w {folder}, or "
+                f"choose a dedicated directory with {chosen_with}"
             )
     for path in _inner(folder, store.name):
         _close(path, _owned(path, chosen_with))
@@ -71,8 +71,8 @@ def _owned(path: Path, chosen_with: str) -> os.stat_result:
     status, user = path.stat(), os.geteuid()
     if status.st_uid != user:
         raise RefusedError(
-            f"{path} belongs to {_name(status.st_uid)}, and skep runs as {_name(user)}: run it as its owner, give the "
-            f"folder to {_name(user)} (chown -R {user} {path}), or choose another with {chosen_with}"
+            f"{path} belongs to {_name(status.st_uid)}, but skep runs as {_name(user)}: run skep as the owner, "
+            f"change the owner (chown -R {user} {path}), or choose another directory with {chosen_with}"
         )
     return status
 
@@ -93,7 +93,7 @@ def _close(path: Path, status: os.stat_result) -> None:
     mode = stat.S_IMODE(status.st_mode)
     if mode & PRIVATE:
         path.chmod(mode & ~PRIVATE)
-        log.warning("other users could use it, and can't any more", path=str(path), mode=f"{mode:04o}")
+        log.warning("removed access for other users", path=str(path), mode=f"{mode:04o}")
 
 
 # --- One holder for a state directory at a time.
@@ -129,7 +129,7 @@ def holder_of(folder: Path) -> str:
     except (FileNotFoundError, NotADirectoryError):
         return ""
     except PermissionError:
-        return "another user, whose processes can't be looked for"
+        return "another user (the lock file is not readable)"
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
@@ -145,8 +145,8 @@ def check_alone(controller: str, homes: Iterable[str]) -> None:
     for home in homes:
         if holder := holder_of(Path(home)):
             raise RefusedError(
-                f"the machines of controller {controller} on this engine are kept from {home} by {holder}: "
-                "stop that first, or give this one another name with --controller"
+                f"the machines of controller {controller} on this engine are managed from {home} by {holder}: "
+                "stop that server first, or give this one another name with --controller"
             )
 
 
@@ -206,7 +206,7 @@ def _read(file: Path) -> bytes | None:
         raise UnavailableError(f"the key {file} can't be used: {error}") from error
     if len(key) != KEY_BYTES:
         raise RefusedError(
-            f"the key {file} is damaged: it has {len(key)} bytes and not {KEY_BYTES}. Restore the state directory from "
-            "a backup; without one remove the file, and a new key is made"
+            f"the key {file} is damaged: it has {len(key)} bytes instead of {KEY_BYTES}. Restore the state directory "
+            "from a backup, or remove the file to generate a new key"
         )
     return key
