@@ -1,4 +1,9 @@
-"""Who may ask: loopback, browsers, certificate roles."""
+"""Access control: certificate roles, the plain HTTP listener on loopback, and protection from web pages.
+
+A role is an organizational unit (OU) in the certificate's subject. `skep:admin` has full access and `skep:viewer` is
+read-only. An unknown role such as `skep:none` has no access. A certificate without a `skep:` unit counts as admin,
+because docker-machine's certificates have no roles.
+"""
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
@@ -9,22 +14,22 @@ from typing import Any
 import structlog
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from skep.api.errors import Problem, problem_answer
-from skep.api.server import Patience, PatientProtocol, listen_tcp, serve_on
+from skep.api.errors import Problem, problem_response
+from skep.api.server import LimitedProtocol, Patience, listen_tcp, serve_on
 from skep.specs.endpoints import loopback_address
 
-# --- Web pages: what a browser says of the page that made it send a request. Programs say nothing of the kind.
+log = structlog.get_logger()
 
 ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
 """Headers that browsers add; a page can neither leave them out nor change them."""
 
 _OWN = (b"none", b"same-origin")
-"""Somebody typed the address, or a page of this very server asks."""
+"""The user typed the address, or the page came from this server."""
 
 
 def foreign_page(headers: Sequence[tuple[bytes, bytes]]) -> str:
-    """Why a request is refused that another site's page made a browser send, with the certificate that the browser
-    holds; empty when it is not. `headers` have lower-case names."""
+    """An error message for a cross-site request, otherwise an empty string. Such a request would use the browser's
+    client certificate. Header names must be lower case."""
     sent = dict(headers)
     site, origin = sent.get(FETCH_SITE), sent.get(ORIGIN)
     if site in _OWN or (site is None and origin in (None, b"https://" + sent.get(b"host", b""))):
@@ -33,18 +38,16 @@ def foreign_page(headers: Sequence[tuple[bytes, bytes]]) -> str:
     return f"cross-site requests are not allowed: the header {header.decode()} shows that another site sent this one"
 
 
-# --- Plain HTTP on this host's loopback, for those who ask for it: everybody on the host may use it, no web page may.
-
-log = structlog.get_logger()
+# --- Plain HTTP on loopback: open to local users, closed to web pages
 
 FLAG = "--insecure-http"
 
 _HOSTS = ("127.0.0.1", "localhost", "[::1]")
-"""What a client of this host calls it. Any other name is that of a web page whose DNS points here."""
+"""The host names that local clients use. Any other name indicates DNS rebinding."""
 
 
-class LoopbackProtocol(PatientProtocol):
-    """Who is at the other end is any user of this host: `peer` is `127.0.0.1 (insecure HTTP)`."""
+class LoopbackProtocol(LimitedProtocol):
+    """The client may be any local user, so `peer` is `127.0.0.1 (insecure HTTP)`."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -53,10 +56,7 @@ class LoopbackProtocol(PatientProtocol):
 
 
 class LoopbackServer:
-    """The application on `address`, as `loopback_address` takes it. It may be served on a unix socket as well.
-
-    `port` is the one it listens on, 0 before.
-    """
+    """Serves the application on a loopback address. `port` is 0 until the server listens."""
 
     def __init__(self, address: str, app: ASGIApp, patience: Patience | None = None) -> None:
         self._host, self._wanted = loopback_address(address)
@@ -64,7 +64,7 @@ class LoopbackServer:
         self.port = 0
 
     async def serve(self, stop: asyncio.Event) -> None:
-        """Answer until `stop`. UnavailableError where the address is taken."""
+        """Serve until `stop`. Raises UnavailableError if the address is in use."""
         with listen_tcp(self._host, self._wanted, FLAG) as listener:
             self.port = listener.getsockname()[1]
             shown = f"[{self._host}]" if ":" in self._host else self._host
@@ -74,7 +74,7 @@ class LoopbackServer:
 
 
 class PageGuard:
-    """Lets only those through who are no web page: 403 for a foreign Host and for what only browsers send."""
+    """Rejects requests from web pages with 403. It recognises them by a foreign Host or by browser headers."""
 
     def __init__(self, app: ASGIApp, hosts: Sequence[str], port: int) -> None:
         self._app = app
@@ -83,12 +83,12 @@ class PageGuard:
             self._hosts |= {host.encode() for host in hosts}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        words = self.objection(scope["headers"])
-        asked = problem_answer(403, Problem(words, "Forbidden")) if words else self._app
+        words = self.denial_reason(scope["headers"])
+        asked = problem_response(403, Problem(words, "Forbidden")) if words else self._app
         await asked(scope, receive, send)
 
-    def objection(self, headers: Sequence[tuple[bytes, bytes]]) -> str:
-        """Why a request is refused; empty when it is not."""
+    def denial_reason(self, headers: Sequence[tuple[bytes, bytes]]) -> str:
+        """The reason to reject a request, or an empty string."""
         page = next((name.decode() for name, _ in headers if name in (ORIGIN, FETCH_SITE)), "")
         if page:
             return f"a request with the header {page} comes from a web page; this port only serves local programs"
@@ -98,19 +98,15 @@ class PageGuard:
         return ""
 
 
-# --- Who shows a client certificate: a name for the history, and a role.
-#
-# A role is an organizational unit (OU) in the certificate's subject: `skep:admin` may do all, `skep:viewer` may read. A
-# certificate without any that begins with `skep:` is an admin's, since those of docker-machine (the reference document)
-# know no roles. One with a role that is not known, as `skep:none`, may do nothing.
+# --- Certificate roles
 
 PREFIX = "skep:"
 NAME_MAX = 64
-"""Characters: X.520's own bound of a common name."""
+"""X.520's limit for the length of a common name."""
 
 
 class Role(StrEnum):
-    """What somebody may do."""
+    """The permissions of a client certificate."""
 
     ADMIN = "admin"
     VIEWER = "viewer"
@@ -119,21 +115,21 @@ class Role(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TlsPeer:
-    """`name` is the subject's common name, else another name in it."""
+    """An authenticated client. `name` is the common name, or else another name in the certificate."""
 
     name: str
     role: Role
 
     def bounds(self) -> str:
-        """What its role keeps it from, for the log: the same whatever it asks; empty when it may do all."""
+        """The role's restriction for the log, independent of the request. Empty for an admin."""
         if self.role is Role.NONE:
             return f"the certificate of {self.name} has no valid role"
         if self.role is Role.VIEWER:
             return f"the certificate of {self.name} is read-only (skep:viewer)"
         return ""
 
-    def objection(self, method: str) -> str:
-        """Why this peer may not do that; empty when it may."""
+    def denial_reason(self, method: str) -> str:
+        """The reason why this client may not use the method, or an empty string."""
         if self.role is Role.NONE:
             return f"the certificate of {self.name} has no valid role: it needs skep:admin or skep:viewer"
         if self.role is Role.VIEWER and method not in ("GET", "HEAD"):
@@ -147,7 +143,7 @@ def tls_peer(certificate: Mapping[str, Any]) -> TlsPeer:
 
 
 def _role(units: list[str]) -> Role:
-    """The least of several."""
+    """The most restrictive role wins."""
     given = {unit.lower().removeprefix(PREFIX) for unit in units if unit.lower().startswith(PREFIX)}
     if not given <= {Role.ADMIN, Role.VIEWER}:
         return Role.NONE
@@ -155,7 +151,7 @@ def _role(units: list[str]) -> Role:
 
 
 def _name(certificate: Mapping[str, Any]) -> str:
-    """docker-machine's client certificates have an organization alone."""
+    """docker-machine's client certificates have only an organization."""
     names = (
         *_subject(certificate, "commonName"),
         *(value for _, value in certificate.get("subjectAltName", ())),

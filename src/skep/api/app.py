@@ -1,4 +1,4 @@
-"""Routes."""
+"""The routes of the HTTP API. Each route calls the control plane through `Front`."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -10,9 +10,9 @@ from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict
 from pydantic.alias_generators import to_pascal
 
-from skep.api.errors import EVERYWHERE, PLAIN_TEXT, JsonLine, install, problems
+from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
 from skep.api.events import SEQ_MAX, stream_router
-from skep.api.interface import Front, ImageName, Info, Reading, Removal, may_change, until_stop, who
+from skep.api.interface import FileParser, Front, ImageName, Info, Removal, may_change, until_stop, who
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
 from skep.api.schemas import (
@@ -38,35 +38,35 @@ from skep.model.views import ApplyOptions, ChangeView, ClusterView, KeyView, Pla
 from skep.specs.fields import COUNT_MAX
 from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
 
-# --- For those who watch over skep: whether it lives, whether it acts, and its numbers.
+# --- Health and metrics
 
 
 def health_router(front: Front) -> APIRouter:
     """GET /healthz, /readyz and /metrics."""
     router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
 
-    @router.get("/healthz", operation_id="healthz", responses={**EVERYWHERE, 200: {"content": PLAIN_TEXT}})
+    @router.get("/healthz", operation_id="healthz", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
     async def healthz() -> str:
-        """The process lives and answers."""
+        """Returns 200 while the server is running."""
         return "ok\n"
 
-    @router.get("/readyz", operation_id="readyz", responses={**EVERYWHERE, 200: {"content": PLAIN_TEXT}})
+    @router.get("/readyz", operation_id="readyz", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
     async def readyz() -> str:
-        """This process has the term and acts; 503 where it does not."""
+        """Returns 200 if this server is the active controller, otherwise 503."""
         if not front.is_ready():
             raise NotReadyError("this server is not the active controller: it is starting, stopping or was replaced")
         return "ready\n"
 
-    @router.get("/metrics", operation_id="metrics", responses={**EVERYWHERE, 200: {"content": PLAIN_TEXT}})
+    @router.get("/metrics", operation_id="metrics", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
     async def metrics() -> Response:
-        """Everything in Prometheus' text format."""
+        """All metrics in the Prometheus text format."""
         return Response(exposition(await _reading(front)), media_type=CONTENT_TYPE)
 
     return router
 
 
 async def _reading(front: Front) -> MetricsSample:
-    """Who does not act answers for nothing but itself."""
+    """A server that is not ready reports only on itself."""
     info = front.info()
     if not front.is_ready():
         return MetricsSample(info)
@@ -75,17 +75,17 @@ async def _reading(front: Front) -> MetricsSample:
     return MetricsSample(info, True, await front.views(None), await front.clusters(), newest)
 
 
-# --- Parameters of a query that a route has not are refused: a slip in `orphan` would remove what was to stay.
+# --- Query parameters
 
 OPEN = frozenset({"/healthz", "/readyz", "/metrics", "/status"})
-"""Only read, and have none: load balancers, scrapers and clients of 2015 add their own (`?_=1`), and take a server that
-refuses them for dead."""
+"""Read-only paths that ignore their query. Load balancers, scrapers and old clients add parameters such as `?_=1`, and
+would take an error for an outage."""
 
 
-async def known_query(request: Request) -> None:
-    """A dependency of every route, which no thread runs: while the loop has work, a request would wait a second for it.
+async def reject_unknown_query(request: Request) -> None:
+    """Reject unknown query parameters: a typo in `orphan` would remove members that should stay.
 
-    InvalidError names each parameter that the route has not, and those that it has.
+    This is async so that FastAPI does not run it on a thread, which can take a second while the event loop is busy.
     """
     route = request.scope["route"]
     assert isinstance(route, APIRoute)
@@ -98,10 +98,10 @@ async def known_query(request: Request) -> None:
         raise InvalidError([Fault(words, name or "''") for name in unknown])
 
 
-# --- The two routes of the reference document (semantics.md W53): valid for ever, whatever else comes.
+# --- The state manager's routes, which never change (semantics.md W53)
 
 FILE = "body.json"
-"""How faults call what was submitted: by its end it is read as JSON, whatever its first character."""
+"""The file name of a submitted body in errors. The suffix makes it parse as JSON."""
 
 _SPEC: dict[str, Any] = {
     "type": "object",
@@ -120,7 +120,7 @@ _BODY: dict[str, Any] = {"requestBody": {"required": True, "content": {"applicat
 
 
 class StatusBody(BaseModel):
-    """A workload as the reference document shows it; CurrentCount counts containers that run."""
+    """A workload in the state manager's format. CurrentCount is the number of running containers."""
 
     model_config = ConfigDict(alias_generator=to_pascal, populate_by_name=True, frozen=True)
 
@@ -130,7 +130,7 @@ class StatusBody(BaseModel):
     current_count: int
 
 
-def reference_router(front: Front, reading: Reading) -> APIRouter:
+def state_manager_router(front: Front, reading: FileParser) -> APIRouter:
     """POST /submit and GET /status."""
     router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
 
@@ -138,13 +138,13 @@ def reference_router(front: Front, reading: Reading) -> APIRouter:
         "/submit",
         operation_id="submit",
         response_model=answer(ChangeView),
-        responses={**EVERYWHERE, **problems(409, 502), 201: {"model": answer(ChangeView), "description": "Created"}},
+        responses={**COMMON_ERRORS, **problems(409, 502), 201: {"model": answer(ChangeView), "description": "Created"}},
         openapi_extra=_BODY,
     )
     async def submit(request: Request, response: Response, resolve: bool = False) -> ChangeView:
-        """Takes the body as it is, whatever its Content-Type says: `curl -d` calls it a form.
+        """Create or update a workload. The Content-Type is ignored, so plain `curl -d` works.
 
-        resolve: look again at what the image names, also if it is submitted as before.
+        resolve: resolve the image tag again, even if the spec is unchanged.
         """
         files = await reading.read([(FILE, await _text(request))])
         if files[0].documents > 1:
@@ -153,9 +153,9 @@ def reference_router(front: Front, reading: Reading) -> APIRouter:
         response.status_code = 201 if change.change == "created" else 200
         return change
 
-    @router.get("/status", operation_id="reference_status", response_model=list[StatusBody], responses=EVERYWHERE)
+    @router.get("/status", operation_id="reference_status", response_model=list[StatusBody], responses=COMMON_ERRORS)
     async def status() -> Response:
-        """Indented, as the document's."""
+        """List all workloads as indented JSON, in the state manager's format."""
         listed = await front.listed(Kind.WORKLOAD)
         return Response(reference_body(await texts.of(listed.views)), media_type="application/json")
 
@@ -169,15 +169,15 @@ async def _text(request: Request) -> str:
         raise InvalidError([Fault("the body is not UTF-8 text")]) from error
 
 
-# --- The HTTP API: each route is one call of the Front.
+# --- The application and its /v1 routes
 
 WAIT_S_MAX = 60.0
-"""A longer wait is no use: the client asks again, and a lost one is noticed."""
+"""The longest long poll. Clients poll again, and the limit ends requests of clients that have gone."""
 
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """Who answers, and all keys in one reading."""
+    """The server's identity, and a snapshot of all groups and workloads."""
 
     server: Info
     groups: tuple[KeyView, ...]
@@ -190,25 +190,25 @@ def _json(*parts: bytes) -> Response:
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """The name under which the engine now has the image."""
+    """The name of the built image on the engine."""
 
     image: str
 
 
 def create_api(front: Front) -> FastAPI:
-    """The application. Who asks is in the scope's state as `peer`, as the listeners put it there."""
+    """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
     app = FastAPI(
         title="skep",
         version=front.info().version,
         description="Declarative, self-healing Docker Swarms. The page docs/api.md explains it with examples.",
         openapi_url=None,
-        redirect_slashes=False,  # an empty name would lead to the list of all, and without a Problem
+        redirect_slashes=False,  # an empty name must return 404, not redirect to the list
         default_response_class=JsonLine,
-        dependencies=[Depends(known_query)],
+        dependencies=[Depends(reject_unknown_query)],
     )
     app.add_middleware(BodyLimit)
     install(app)
-    reading, listing = Reading(), Listing()
+    reading, listing = FileParser(), Listing()
     app.include_router(_files_router(front, reading), prefix="/v1")
     app.include_router(_status_router(front, listing), prefix="/v1")
     app.include_router(_clusters_router(front), prefix="/v1/clusters", tags=["clusters"])
@@ -216,14 +216,14 @@ def create_api(front: Front) -> FastAPI:
     for kind in Kind:
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
-    app.include_router(reference_router(front, reading))
+    app.include_router(state_manager_router(front, reading))
     app.include_router(health_router(front))
     app.include_router(_document_router(app), prefix="/v1")
     return app
 
 
 def _document_router(app: FastAPI) -> APIRouter:
-    """FastAPI's own route of the document takes any query."""
+    """Replaces FastAPI's own OpenAPI route, which accepts unknown query parameters."""
     router = APIRouter()
 
     @router.get("/openapi.json", include_in_schema=False)
@@ -233,8 +233,8 @@ def _document_router(app: FastAPI) -> APIRouter:
     return router
 
 
-def _files_router(front: Front, reading: Reading) -> APIRouter:
-    router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=EVERYWHERE | problems(409, 415, 502))
+def _files_router(front: Front, reading: FileParser) -> APIRouter:
+    router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 415, 502))
 
     @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
     async def apply(body: ApplyBody, request: Request) -> tuple[ChangeView, ...]:
@@ -260,7 +260,7 @@ def _files_router(front: Front, reading: Reading) -> APIRouter:
 
 
 def _status_router(front: Front, listing: Listing) -> APIRouter:
-    router = APIRouter(tags=["status"], responses=EVERYWHERE)
+    router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
     @router.get("/status", response_model=answer(Status), operation_id="status")
     async def status(fresh: bool = False) -> Response:
@@ -292,18 +292,18 @@ def _status_router(front: Front, listing: Listing) -> APIRouter:
 
 
 def _clusters_router(front: Front) -> APIRouter:
-    router = APIRouter(route_class=StrictRoute, responses=EVERYWHERE | problems(404, 409, 415, 502))
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
     @router.post("/{name}/recover", response_model=answer(RecoveryView), operation_id="recover")
     async def recover(name: str, body: RecoverBody, request: Request) -> RecoveryView:
-        """A Swarm that has lost the majority of its managers goes on from one that is left."""
+        """Recover a Swarm that has lost its quorum from a surviving manager."""
         return await front.recover(name, body.manager, who(request), body.why, confirmed=body.confirmed)
 
     return router
 
 
 def _reading_router(front: Front, kind: Kind, listing: Listing) -> APIRouter:
-    router = APIRouter(responses=EVERYWHERE)
+    router = APIRouter(responses=COMMON_ERRORS)
     named = problems(404)
 
     @router.get("", response_model=answers(KeyView), operation_id=f"list_{kind}s")
@@ -322,15 +322,14 @@ def _reading_router(front: Front, kind: Kind, listing: Listing) -> APIRouter:
 
     @router.get("/{name}/spec", operation_id=f"{kind}_spec", responses=named)
     async def spec(name: str, request: Request) -> Response:
-        """As it was stored. Viewers see the values of Env and of the plugins' Properties as hashes, which are refused
-        as input."""
+        """The stored spec. Viewers see Env values and plugin Properties as hashes, which are rejected as input."""
         return _json((await front.spec(Key(kind, name), hidden=not may_change(request))).encode())
 
     return router
 
 
 def _changing_router(front: Front, kind: Kind) -> APIRouter:
-    router = APIRouter(route_class=StrictRoute, responses=EVERYWHERE | problems(404, 409, 502))
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
     change, with_body = answer(ChangeView), problems(415)
 
     @router.delete("/{name}", response_model=answers(ChangeView), operation_id=f"remove_{kind}")
@@ -342,8 +341,8 @@ def _changing_router(front: Front, kind: Kind) -> APIRouter:
         why: Why = "",
         if_generation: Annotated[int | None, Query(ge=0)] = None,
     ) -> tuple[ChangeView, ...]:
-        """With cascade, also what needs it; with orphan, without its members, which stay as they are. Not both.
-        if_generation: only if it is still at that generation."""
+        """Delete the object. cascade: also delete its dependents. orphan: leave its members running; cannot be combined
+        with cascade. if_generation: delete only if the object is at this generation."""
         return await Removal(who(request), cascade, orphan, why, if_generation).of_key(front, Key(kind, name))
 
     @router.post("/{name}/scale", response_model=change, operation_id=f"scale_{kind}", responses=with_body)

@@ -1,4 +1,4 @@
-"""Errors to HTTP problems."""
+"""Converts errors to HTTP responses with a status, a reason and a message, and lists them for OpenAPI."""
 
 import secrets
 from collections.abc import Mapping
@@ -28,13 +28,11 @@ from skep.model.errors import (
     StaleTermError,
     UnavailableError,
 )
-from skep.specs.schema import worded
-
-# --- How errors leave the house: a status, a closed word, and a text fit for whoever asked.
+from skep.specs.schema import error_message
 
 log = structlog.get_logger()
 
-# What is not here is a bug of ours: 500.
+# Any other error is a bug in skep and returns 500.
 STATUSES: dict[type[SkepError], int] = {
     InvalidError: 422,
     RefusedError: 409,
@@ -47,7 +45,7 @@ STATUSES: dict[type[SkepError], int] = {
 }
 
 FAULTS_MAX = 200
-"""Faults in one answer. A hostile file of 256 KiB has ten thousands, and each may repeat a long path."""
+"""Faults in one response. A malicious file of 256 KiB has tens of thousands, and each may repeat a long path."""
 
 HTTP_PROBLEMS = {
     404: ("NotFound", "there is no such path in this API: see /v1/openapi.json"),
@@ -63,7 +61,8 @@ HTTP_PROBLEMS = {
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Every answer from 400 on. `reason` is a closed word, `incident` names the log entry of an internal error."""
+    """The body of every error response. `reason` is a fixed identifier. `incident` is the log ID of an internal
+    error."""
 
     error: str
     reason: str
@@ -80,7 +79,7 @@ def install(app: FastAPI) -> None:
 
 
 class Incidents:
-    """Turns what nobody expected into a 500 with an incident's ID; the traceback goes to the log only."""
+    """Converts unexpected exceptions to a 500 with an incident ID. The traceback goes only to the log."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
@@ -95,9 +94,9 @@ class Incidents:
 
         try:
             await self._app(scope, receive, watch)
-        except ClientDisconnect:  # nobody is left to be told
+        except ClientDisconnect:  # there is no client to respond to
             return
-        except Exception as error:  # the outermost seam: logged with its traceback, never shown
+        except Exception as error:  # last resort: log the traceback, never send it
             answer = _incident(error, scope.get("path", ""))
             if not started:
                 await answer(scope, receive, send)
@@ -107,7 +106,7 @@ def _incident(error: Exception, path: str) -> Response:
     incident = secrets.token_hex(4)
     log.error("request failed", incident=incident, path=path, exc_info=error)
     text = f"internal error (incident {incident}): this is a bug in skep; search the server log for this ID"
-    return problem_answer(500, Problem(text, "Bug", incident=incident))
+    return problem_response(500, Problem(text, "Bug", incident=incident))
 
 
 async def _on_skep_error(request: Request, error: Exception) -> Response:
@@ -117,11 +116,11 @@ async def _on_skep_error(request: Request, error: Exception) -> Response:
     reason = type(error).__name__.removesuffix("Error")
     faults = _bounded(error.faults) if isinstance(error, InvalidError) else ()
     text = "\n".join(map(str, faults)) if faults else str(error)
-    return problem_answer(status, Problem(text, reason, faults))
+    return problem_response(status, Problem(text, reason, faults))
 
 
 def _bounded(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
-    """As many as somebody can mend, and how many more there are."""
+    """The first FAULTS_MAX faults, and a count of the rest."""
     left = len(faults) - FAULTS_MAX
     return (*faults[:FAULTS_MAX], Fault(f"and {left} more errors")) if left > 0 else faults
 
@@ -134,7 +133,7 @@ async def _on_bad_request(request: Request, error: Exception) -> Response:
 def _fault(found: dict[str, Any]) -> Fault:
     if found["type"] == "json_invalid":
         return Fault(f"this is not JSON: {found['ctx']['error']}")
-    return Fault(worded(cast("ErrorDetails", found)), ".".join(str(part) for part in found["loc"][1:]))
+    return Fault(error_message(cast("ErrorDetails", found)), ".".join(str(part) for part in found["loc"][1:]))
 
 
 async def _on_http_error(request: Request, error: Exception) -> Response:
@@ -143,27 +142,27 @@ async def _on_http_error(request: Request, error: Exception) -> Response:
     headers = {**(error.headers or {})}
     if error.status_code == 405 and (methods := _methods(request)):
         headers["Allow"] = methods
-    return problem_answer(error.status_code, Problem(text, reason), headers)
+    return problem_response(error.status_code, Problem(text, reason), headers)
 
 
 def _methods(request: Request) -> str:
-    """All methods of a path, as the document has them; Starlette names those of its first route only."""
+    """All methods of a path, from the OpenAPI document. Starlette lists only those of the first matching route."""
     paths: dict[str, dict[str, Any]] = request.app.openapi()["paths"]
     found = (known for path, known in paths.items() if compile_path(path)[0].match(request.url.path))
     return ", ".join(sorted(method.upper() for method in next(found, {})))
 
 
-def problem_answer(status: int, problem: Problem, headers: Mapping[str, str] | None = None) -> Response:
-    """The answer that tells a problem."""
+def problem_response(status: int, problem: Problem, headers: Mapping[str, str] | None = None) -> Response:
+    """The HTTP response for a problem."""
     return Response(problem_json(problem), status, headers, "application/json")
 
 
 def problem_json(problem: Problem) -> bytes:
-    """A problem as it is sent."""
+    """The response body for a problem."""
     return answer(Problem).model_validate(problem).model_dump_json(by_alias=True).encode() + b"\n"
 
 
-# --- What each route may answer besides success, as the OpenAPI document tells it.
+# --- Responses in the OpenAPI document
 
 Responses = dict[int | str, dict[str, Any]]
 
@@ -185,16 +184,16 @@ _WORDS = {
 
 
 def problems(*statuses: int) -> Responses:
-    """The answers with these statuses: each is a Problem."""
+    """OpenAPI entries for these error statuses."""
     return {status: {"model": answer(Problem), "description": _WORDS[status]} for status in sorted(statuses)}
 
 
-EVERYWHERE = problems(400, 403, 408, 413, 422, 431, 500, 503)
-"""What any request may be answered: by the listener, the limits, or a store that does not answer."""
+COMMON_ERRORS = problems(400, 403, 408, 413, 422, 431, 500, 503)
+"""Errors that any route can return: from the listener, the limits or an unavailable store."""
 
 
 class JsonLine(JSONResponse):
-    """JSON that ends its line: what follows it on a terminal begins a new one."""
+    """JSON with a trailing newline, for terminals."""
 
     def render(self, content: Any) -> bytes:
         return bytes(super().render(content)) + b"\n"

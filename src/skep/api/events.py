@@ -1,4 +1,4 @@
-"""Events as a stream of server-sent events that can be taken up again where it broke off."""
+"""The resumable stream of server-sent events."""
 
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
@@ -8,19 +8,19 @@ import msgspec
 from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 
-from skep.api.errors import EVERYWHERE
+from skep.api.errors import COMMON_ERRORS
 from skep.api.interface import Front, until_stop
 from skep.api.schemas import answer
 from skep.model.errors import SkepError
 from skep.model.state import Event
 
 HEARTBEAT_S = 15.0
-"""A comment so often tells both sides, and whatever is between them, that the connection lives."""
+"""Heartbeats show both sides, and any proxy, that the connection is alive."""
 HEARTBEAT = b": heartbeat\n\n"
-"""Also in place of events of other keys alone: those may go on for ever."""
+"""Also sent when the key filter drops a whole batch, which can go on indefinitely."""
 
 BATCH = 100
-"""Events that a slow reader may hold on to."""
+"""Events that are buffered for a slow client."""
 
 SEQ_MAX = 2**63 - 1
 
@@ -34,7 +34,7 @@ _STREAM: dict[int | str, dict[str, Any]] = {
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Events that can't be told any more: those after number `after` and before number `next`."""
+    """The events between the numbers `after` and `next`, exclusive, are no longer available."""
 
     after: int
     next: int
@@ -48,7 +48,7 @@ def stream_router(front: Front) -> APIRouter:
         "/events/stream",
         operation_id="stream_events",
         response_class=StreamingResponse,
-        responses=EVERYWHERE | _STREAM,
+        responses=COMMON_ERRORS | _STREAM,
     )
     async def stream(
         request: Request,
@@ -59,7 +59,7 @@ def stream_router(front: Front) -> APIRouter:
         after = since if last_event_id is None else last_event_id
         newest = max((event.seq for event in await front.events(0, 0)), default=0)
         return StreamingResponse(
-            _told(request, front, after, key, newest),
+            _stream(request, front, after, key, newest),
             media_type="text/event-stream",
             headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},
         )
@@ -67,8 +67,8 @@ def stream_router(front: Front) -> APIRouter:
     return router
 
 
-async def _told(request: Request, front: Front, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
-    """Nothing is kept for a reader but its place in the journal: who reads slowly is told of the gap."""
+async def _stream(request: Request, front: Front, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
+    """Only the client's position in the journal is kept. A client that falls behind gets a gap event."""
     yield b": events of skep\n\n"
     if after > newest:
         yield _gap(Gap(after, newest + 1))
@@ -79,7 +79,7 @@ async def _told(request: Request, front: Front, after: int, key: str, newest: in
 
 
 async def _batch(request: Request, front: Front, after: int, key: str) -> tuple[bytes, int] | None:
-    """The next events as text, and the number of the last one; None when it is over."""
+    """The next events as text, and the number of the last one. None ends the stream."""
     try:
         found = await until_stop(request, front.events(after, HEARTBEAT_S))
     except SkepError:
@@ -90,7 +90,7 @@ async def _batch(request: Request, front: Front, after: int, key: str) -> tuple[
 
 
 def _new(found: Sequence[Event], after: int, key: str) -> Iterator[bytes]:
-    """The journal numbers without holes. At number 0 a reader takes what there is."""
+    """Event numbers are consecutive, so a jump is a gap. `after` 0 starts at the oldest event without a gap."""
     for event in found:
         if after and event.seq > after + 1:
             yield _gap(Gap(after, event.seq))

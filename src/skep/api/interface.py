@@ -1,4 +1,4 @@
-"""What the API needs of the control plane."""
+"""The interface between the API and the control plane, and the helpers that routes use to call it."""
 
 import asyncio
 from collections.abc import Coroutine, Sequence
@@ -22,14 +22,12 @@ from skep.model.views import (
 )
 from skep.specs.parse import SourceFile, parse, prepared, require_one
 
-# --- What the API asks of the controller: all that a request may do, as one Protocol.
-
 ImageName = Literal["node", "example"]
 
 
 @dataclass(frozen=True, slots=True)
 class Info:
-    """Who answers. `engine` is the endpoint of this host's Docker Engine, empty where there is none."""
+    """The server's identity. `engine` is the endpoint of the local Docker Engine, or empty if there is none."""
 
     controller: str
     version: str
@@ -39,28 +37,29 @@ class Info:
 
 
 class Front(Protocol):
-    """Every method may raise any SkepError. `who` is who asked: the peer of a socket, or a certificate's name.
-    `why` is what he says of it, kept with the revision and told in the events; empty where he says nothing.
-    `if_generation`: ConflictError, and nothing is changed, unless the key is still at that generation; 0 is for one
-    that is not there, None for any.
+    """The operations of the control plane. Every method may raise any SkepError; NotFoundError for an unknown key.
 
-    What names a key raises NotFoundError where there is none. Writes return once the change is stored; carrying it
-    out comes later.
+    `who`: the client, as a socket's user or a certificate's name.
+    `why`: the client's optional reason, stored with the revision and shown in events.
+    `if_generation`: raise ConflictError and change nothing unless the object is at this generation. 0 requires that the
+    object does not exist. None skips the check.
+
+    Writes return once the change is stored. It is reconciled later.
     """
 
     def info(self) -> Info: ...
 
     def is_ready(self) -> bool:
-        """Whether this process acts: it has the term and answers for what it shows."""
+        """Whether this process is the active controller, which holds the current term."""
 
     async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
-        """Store what the files say, all of it or nothing."""
+        """Store all specs of the files, or none."""
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
-        """What apply would lead to; changes nothing."""
+        """Preview an apply without changing anything."""
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
-        """The keys that the files hold, if an apply would accept them; changes nothing and asks no engine."""
+        """Validate the files as apply does, and return their keys. Changes nothing and contacts no engine."""
 
     async def delete(
         self,
@@ -70,18 +69,18 @@ class Front(Protocol):
         why: str = "",
         if_generation: int | None = None,
     ) -> tuple[ChangeView, ...]:
-        """Remove what the files name, workloads before workers before managers. cascade: also what needs it."""
+        """Delete the objects in the files: workloads, then workers, then managers. `cascade` includes dependents."""
 
     async def remove(
         self, key: Key, who: str, cascade: bool, *, why: str = "", if_generation: int | None = None
     ) -> tuple[ChangeView, ...]:
-        """Remove one key. cascade: also what needs it, a change for each."""
+        """Delete one object. `cascade` includes its dependents, with a change for each."""
 
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        """Forget a group or workload and leave its members as they are (InfraKit's free, semantics.md W23)."""
+        """Stop managing an object and leave its members running (semantics.md W23)."""
 
     async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
-        """A new generation of the same spec: what was given up is tried again at once (W38)."""
+        """Start a new generation of the same spec, which retries abandoned members at once (W38)."""
 
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
@@ -89,56 +88,55 @@ class Front(Protocol):
     async def rollback(
         self, key: Key, to: int | None, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
-        """All but the count as an older revision said, as a new generation (W48).
+        """Apply an earlier revision as a new generation, keeping the current count (W48).
 
-        to: the generation of that revision; None is the last that differs in more than the count.
+        `to` is that revision's generation. None selects the last revision that differs in more than the count.
         """
 
     async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
-        """Newer templates wait until it is resumed; healing and scaling go on (W49)."""
+        """Pause rollouts. Healing and scaling continue (W49)."""
 
     async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
-        """What waits is rolled out."""
+        """Resume rollouts."""
 
     async def listed(self, kind: Kind | None, fresh: bool = False) -> Listed:
-        """All keys of a kind, or of every kind, in order of their names; those being removed until they are gone.
+        """All objects of one kind, or of every kind, sorted by name. Includes objects that are being deleted.
 
-        fresh: look at those that were not looked at for a second; waits a second at most.
+        `fresh` first refreshes observations older than a second, and waits at most a second for that.
         """
 
     async def views(self, kind: Kind | None, fresh: bool = False) -> tuple[KeyView, ...]:
-        """The same, each with its age."""
+        """Like `listed`, with the age of the observation in each view."""
 
     async def view(self, key: Key) -> KeyView: ...
     async def history(self, key: Key, hidden: bool) -> tuple[RevisionView, ...]:
-        """Newest first. hidden: as of `spec`."""
+        """The revisions, newest first. For `hidden`, see `spec`."""
 
     async def spec(self, key: Key, hidden: bool) -> str:
-        """The stored spec as canonical JSON, which can be applied again. hidden: for a viewer, without the values of
-        Env and of the plugins' Properties."""
+        """The stored spec as canonical JSON. `hidden` replaces sensitive values with hashes, for viewers."""
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
-        """Those after number `since`, oldest first; waits so long for the first one. key: only those of this key."""
+        """The events after number `since`, oldest first, optionally of one key. Waits up to `wait_s` for the first."""
 
     async def clusters(self) -> tuple[ClusterView, ...]:
-        """All clusters, those of the settings and those that manager groups form, as they are known now."""
+        """The last known state of all clusters, whether configured in the settings or formed by manager groups."""
 
     async def recover(self, cluster: str, manager: str, who: str, why: str = "", *, confirmed: bool) -> RecoveryView:
-        """Let a Swarm that has lost the majority of its managers go on from this one, or from the only one that is
-        left (semantics.md 4.8). Not confirmed: only say from which."""
+        """Recover a Swarm without quorum from `manager`, or from its only surviving manager. Without `confirmed`, only
+        report which manager would be used (semantics.md 4.8)."""
 
     async def build_image(self, which: ImageName) -> str:
-        """Make the image on this host's engine, and return its name."""
+        """Build the image on the local engine, and return its name."""
 
 
-# --- What DELETE does: a key goes with its members, or with `orphan` without them, which is what `free` does (W23).
+# --- Deletion
 
 
 @dataclass(frozen=True, slots=True)
 class Removal:
-    """How something shall go, as who wants it and why. InvalidError: with cascade and orphan it means two things.
+    """A delete request. With `orphan`, objects are freed and their members keep running (semantics.md W23).
 
-    `if_generation`: as of Front; it goes with one key.
+    Raises InvalidError if `cascade` and `orphan` are both set. `if_generation` requires a single object.
     """
 
     who: str
@@ -152,14 +150,14 @@ class Removal:
             raise InvalidError([Fault("cannot be combined with cascade", "orphan")])
 
     async def of_key(self, front: Front, key: Key) -> tuple[ChangeView, ...]:
-        """A change for each key that goes."""
+        """Delete or free one object. Returns a change for each affected object."""
         if self.orphan:
             return (await front.free(key, self.who, self.why, self.if_generation),)
         return await front.remove(key, self.who, self.cascade, why=self.why, if_generation=self.if_generation)
 
     async def of_files(self, front: Front, files: Sequence[SourceFile]) -> tuple[ChangeView, ...]:
-        """The same for what the files name; what is not there is left out. RefusedError, and nothing is done, where
-        something of it is being removed with its members."""
+        """Delete or free the objects in the files, skipping missing ones. With `orphan`, raises RefusedError and
+        changes nothing if one of them is already being deleted."""
         if not self.orphan:
             return await front.delete(files, self.who, self.cascade, self.why, self.if_generation)
         keys = sorted((one.spec.key for one in parse(files)), key=lambda key: (key.kind is Kind.GROUP, key.name))
@@ -176,24 +174,24 @@ class Removal:
             return ()
 
 
-# --- Who asks, and until when an answer may wait.
+# --- Request state
 
 T = TypeVar("T")
 
 
 def who(request: Request) -> str:
-    """The peer as the listener knows it: `uid 0 (root)`, `127.0.0.1 (insecure HTTP)`, the name in a certificate."""
+    """The client's identity: `uid 0 (root)`, `127.0.0.1 (insecure HTTP)` or the name in its certificate."""
     peer: str = request.state.peer
     return peer
 
 
 def may_change(request: Request) -> bool:
-    """Whether the peer may change specs, and so read all of them; a viewer may not."""
+    """Whether the client may change specs and see their hidden values. False for viewers."""
     return getattr(request.state, "may_change", False) is True
 
 
 async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None:
-    """What `work` gives; None as soon as the server stops, so that nobody who listens keeps it from stopping."""
+    """The result of `work`, or None as soon as the server stops. Waiting clients must not delay the shutdown."""
     stop: asyncio.Event = request.state.stop
     asked, stopped = asyncio.ensure_future(work), asyncio.ensure_future(stop.wait())
     try:
@@ -204,22 +202,22 @@ async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None
         stopped.cancel()
 
 
-# --- Files of a request are parsed beside the event loop: a hostile one takes over a second.
+# --- Parsing
 
 PARSES_MAX = 2
-"""Files that are parsed at once in this process. Python runs one at a time anyway; the others wait without memory."""
+"""Concurrent parses. Python runs one thread at a time, so more would only use more memory."""
 
 
-class Reading:
-    """Parses files on threads, `PARSES_MAX` at once."""
+class FileParser:
+    """Parses files on threads, because a malicious file would block the event loop for over a second."""
 
     def __init__(self) -> None:
         self._turn = asyncio.Semaphore(PARSES_MAX)
 
     async def read(self, files: Sequence[tuple[str, str]]) -> tuple[SourceFile, ...]:
-        """Names and texts as files that are parsed already. Their faults are told by whoever takes them.
+        """Parse pairs of name and text. Faults are reported later, when the files are used.
 
-        A file at a time: a request that is cancelled leaves at most one thread to be waited for.
+        The files are parsed one at a time, so a cancelled request leaves at most one thread running.
         """
         return tuple([await self._read(SourceFile(name, text)) for name, text in files])
 

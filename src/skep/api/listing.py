@@ -1,4 +1,4 @@
-"""Lists of views as JSON: the text of a view is made once and kept as long as the view is the same object."""
+"""Serialises lists of views, and caches the JSON of each view while the view stays the same object."""
 
 import asyncio
 import json
@@ -10,20 +10,20 @@ from skep.model.spec import Kind
 from skep.model.views import KeyView, Listed
 
 MADE_AT_ONCE = 50
-"""Texts that are made before others have their turn: a few milliseconds of work."""
+"""Views that are serialised before yielding to the event loop: a few milliseconds of work."""
 
 _AGE = b',"observedAgeSeconds":'
 
 
 class Texts:
-    """`make` gives the text of a view. Those that were not asked for the last time are forgotten."""
+    """Caches the result of `make` per view. Each call evicts the views that it did not include."""
 
     def __init__(self, make: Callable[[KeyView], bytes]) -> None:
         self._make = make
         self._known: dict[int, tuple[KeyView, bytes]] = {}
 
     async def of(self, views: Iterable[KeyView]) -> list[bytes]:
-        """A text for each, in their order."""
+        """The text of each view, in order."""
         before, now, made = self._known, {}, 0
         for view in views:
             known = before.get(id(view))
@@ -44,8 +44,8 @@ class Listing:
         self._workloads = Texts(_open_text)
 
     async def parts(self, kind: Kind, listed: Listed) -> list[bytes]:
-        """A JSON array in pieces, which are to be joined once with all that is around: ten thousand workloads are three
-        megabytes. The list of workloads that came last is remembered; groups are few, and never as they were."""
+        """A JSON array in pieces, for the caller to join once: 10,000 workloads take 3 MB. Only workloads are cached,
+        because groups are few and their views always change."""
         kept = kind is Kind.WORKLOAD
         texts = await self._workloads.of(listed.views) if kept else list(map(_open_text, listed.views))
         parts = [b"["] * (2 * len(texts) + 1)
@@ -56,20 +56,20 @@ class Listing:
 
 
 def only(kind: Kind, listed: Listed) -> Listed:
-    """What is of this kind."""
+    """Filter a list by kind."""
     chosen = [view.kind == kind for view in listed.views]
     return Listed(list(compress(listed.views, chosen)), list(compress(listed.ages_s, chosen)))
 
 
 def _open_text(view: KeyView) -> bytes:
-    """An object without its end, to which only the age of the observation is to be added."""
+    """An unfinished JSON object. The caller appends the age of the observation and the closing brace."""
     shown = answer(KeyView).model_validate(view).model_dump_json(by_alias=True, exclude={"observed_age_s"})
     return shown.encode().removesuffix(b"}") + _AGE
 
 
 def reference_text(view: KeyView) -> bytes:
-    """A workload as the reference document shows it, indented as there: people read it (semantics.md W53). By hand,
-    since `json.dumps` takes several times as long to indent."""
+    """A workload in the state manager's indented format. `json.dumps` indents several times slower (semantics.md
+    W53)."""
     name, image = [json.dumps(text, ensure_ascii=False) for text in (view.name, view.image)]
     counts = f'"DesiredCount": {view.desired},\n    "CurrentCount": {view.current}'
     return f'  {{\n    "Name": {name},\n    "Image": {image},\n    {counts}\n  }}'.encode()

@@ -1,4 +1,4 @@
-"""The numbers of /metrics: one series for each key and cluster, none for a container or machine."""
+"""Prometheus metrics. Series exist per object and per cluster, never per container or machine."""
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -15,12 +15,12 @@ from skep.model.views import ClusterView, KeyView
 CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")
-"""What an engine can be (model.view.EngineView): each is there, so that its zero is a number too."""
+"""The states of model.views.EngineView. Each is exported even if its count is 0."""
 
 
 @dataclass(frozen=True, slots=True)
 class MetricsSample:
-    """What was read for one scrape. Who is not ready has read nothing."""
+    """The data for one scrape. A server that is not ready has only `info`."""
 
     info: Info
     ready: bool = False
@@ -75,7 +75,7 @@ def _of_keys(views: tuple[KeyView, ...]) -> Iterator[Metric]:
 
 
 def _ages(views: tuple[KeyView, ...]) -> Metric:
-    """A key that was never looked at has no age."""
+    """An object that was never observed has no age."""
     gauge = GaugeMetricFamily(
         "skep_observation_age_seconds", "Time since the object was last observed.", labels=("kind", "name")
     )

@@ -1,4 +1,8 @@
-"""Request and response bodies."""
+"""Request and response bodies of the API.
+
+Field names are camelCase, and the suffix `_s` becomes `Seconds`. Requests are validated strictly. Response schemas are
+generated from the model's dataclasses.
+"""
 
 import json
 from collections.abc import Awaitable, Callable, Coroutine
@@ -15,17 +19,15 @@ from pydantic.alias_generators import to_camel
 
 from skep.specs.fields import COUNT_MAX
 
-# --- The JSON of the API: camelCase, `_s` written out as Seconds. Requests are strict, answers follow the model.
-
 FILES_MAX = 1_000
-"""Files in one request: as many as documents in one apply (specs.source.DOCUMENTS_MAX)."""
+"""Files in one request: the same as specs.parse.DOCUMENTS_MAX."""
 
 FILE_NAME_MAX = 4_096
 """Characters in a file's name: PATH_MAX of Linux. It is repeated by each fault of the file."""
 
 
 WHY_MAX = 1_000
-"""Characters of a reason: it is kept with each of the revisions, and shown in a cell."""
+"""Characters in a reason. It is stored with each revision and shown in a table cell."""
 
 
 def json_name(name: str) -> str:
@@ -34,7 +36,7 @@ def json_name(name: str) -> str:
 
 
 class Body(BaseModel):
-    """What all bodies have in common. Nothing is coerced: `"5"` is no number."""
+    """Base class of all bodies. Types are not coerced: `"5"` is not a number."""
 
     model_config = ConfigDict(
         alias_generator=json_name, populate_by_name=True, strict=True, extra="forbid", frozen=True, from_attributes=True
@@ -42,31 +44,31 @@ class Body(BaseModel):
 
 
 class FileBody(Body):
-    """A file as somebody wrote it; `name` is how errors call it."""
+    """A spec file. Errors refer to it by `name`."""
 
     name: Annotated[str, Field(max_length=FILE_NAME_MAX)]
     text: str
 
 
-# The first file with a fault ends the reading of them: a million faulty ones must not become a million faults.
 Why = Annotated[str, Field(max_length=WHY_MAX)]
+# fail_fast: a million invalid files must not produce a million faults.
 Files = Annotated[list[FileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
 KindName = Literal["group", "workload"]
 
 
 def _whole(given: object) -> object:
-    """5.0 is an integer in JSON Schema, and so in what our document says."""
+    """JSON Schema counts 5.0 as an integer, so the API must accept it."""
     return int(given) if isinstance(given, float) and given.is_integer() else given
 
 
 IfGeneration = Annotated[int, Field(ge=0), BeforeValidator(_whole)] | None
-"""The generation that a key still has to be at, 0 where it must not be there; else 409, and nothing is changed."""
+"""The required generation, or 0 if the object must not exist. A mismatch returns 409 and changes nothing."""
 
 
 class ApplyBody(Body):
-    """All files are stored, or none. adopt: take over what exists and lacks our labels. resolve: look again at what the
-    images of workloads name. kind: the only one taken. why: kept with each revision. ifGeneration: the generation that
-    the only key of the files still has to be at, 0 where it must not be there."""
+    """Files to apply, all or none. adopt: take over existing members that lack skep's labels. resolve: resolve image
+    tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
+    generation of the single object in the files, or 0 if it must not exist."""
 
     files: Files
     adopt: bool = False
@@ -77,7 +79,7 @@ class ApplyBody(Body):
 
 
 class PlanBody(Body):
-    """What an apply of these files would do. adopt, resolve and kind mean the same as in an apply."""
+    """Files to preview. adopt, resolve and kind work as in apply."""
 
     files: Files
     adopt: bool = False
@@ -86,14 +88,14 @@ class PlanBody(Body):
 
 
 class CheckBody(Body):
-    """Files of which only the keys are told."""
+    """Files to validate. The response lists their keys."""
 
     files: Files
 
 
 class DeleteBody(Body):
-    """What the files name is removed. cascade: also what needs it. orphan: without its members, which stay as they are;
-    not with cascade. why: kept with each revision. ifGeneration: as of apply."""
+    """Files that name the objects to delete. cascade: also delete their dependents. orphan: leave their members
+    running; cannot be combined with cascade. why and ifGeneration work as in apply."""
 
     files: Files
     cascade: bool = False
@@ -103,7 +105,7 @@ class DeleteBody(Body):
 
 
 class ScaleBody(Body):
-    """How many members it shall have. why: kept with the revision. ifGeneration: as of apply."""
+    """count: the desired number of members. why and ifGeneration work as in apply."""
 
     count: Annotated[int, Field(ge=0, le=COUNT_MAX), BeforeValidator(_whole)]
     why: Why = ""
@@ -111,8 +113,7 @@ class ScaleBody(Body):
 
 
 class RollbackBody(Body):
-    """to: the generation to go back to; without one, to before the last change. why: kept with the revision.
-    ifGeneration: as of apply."""
+    """to: the generation to roll back to; defaults to the previous template. why and ifGeneration work as in apply."""
 
     to: Annotated[int, Field(ge=1), BeforeValidator(_whole)] | None = None
     why: Why = ""
@@ -120,8 +121,8 @@ class RollbackBody(Body):
 
 
 class RecoverBody(Body):
-    """manager: the one to go on from, by its name in the list of clusters; without one, the only one that is left.
-    confirmed: do it, and not only say what would be done. why: told in the events."""
+    """manager: the manager to recover from, as named in the list of clusters; defaults to the only surviving one.
+    confirmed: run the recovery instead of previewing it. why: a reason, shown in events."""
 
     manager: str = ""
     confirmed: bool = False
@@ -130,35 +131,35 @@ class RecoverBody(Body):
 
 @lru_cache(maxsize=64)
 def answer(view: type) -> type[BaseModel]:
-    """The body that says what a dataclass says; every field is always there."""
+    """The response schema for a dataclass. All fields are required."""
     hints = get_type_hints(view)
     definitions: dict[str, Any] = {field.name: (_body_type(hints[field.name]), ...) for field in fields(view)}
     return create_model(view.__name__, __base__=Body, __doc__=view.__doc__, **definitions)
 
 
 def answers(view: type) -> GenericAlias:
-    """A list of them."""
+    """The response schema for a list of dataclasses."""
     return GenericAlias(list, (answer(view),))
 
 
 def _body_type(hint: Any) -> Any:
-    """Dataclasses and tuples of them become bodies and tuples of those."""
+    """Map dataclasses to response schemas, also inside tuples."""
     if get_origin(hint) is tuple:
         return GenericAlias(tuple, (_body_type(get_args(hint)[0]), ...))
     return answer(hint) if isinstance(hint, type) and is_dataclass(hint) else hint
 
 
-# --- Request bodies as JSON that means one thing: no key twice, no NaN, bounded in depth and in objects.
+# --- Strict JSON: no duplicate keys, no NaN, limited depth and size
 
 OBJECTS_MAX = 10_000
-"""Objects in one body: ten times the files of the largest apply. Each of a million would cost a fault."""
+"""Objects in one body: ten times FILES_MAX. Each object can produce a fault."""
 
 FIELDS_MAX = 100
-"""Fields of one object; no body has a tenth of them."""
+"""Fields in one object: over ten times as many as any valid body has."""
 
 
 def strict_json(raw: bytes) -> Any:
-    """The value of `raw`; JSONDecodeError says what is wrong with it."""
+    """Parse a request body. Raises JSONDecodeError if it is invalid."""
     try:
         text = raw.decode()
         value = json.loads(text, object_pairs_hook=_Objects(), parse_constant=_no_constant)
@@ -207,14 +208,14 @@ class _StrictRequest(Request):
 
 
 class StrictRoute(APIRoute):
-    """A route whose JSON body is read by `strict_json`, and only if it is called JSON: 415.
+    """A route that parses its body with `strict_json`, and returns 415 unless the Content-Type is JSON.
 
-    A web page may have a browser send any body under any other name, or none, without asking us first (CORS, simple
-    requests). Over TLS that could be a browser with a client's certificate, and nothing else would keep the page out.
+    Browsers send other content types across sites without a CORS preflight. A web page could use that to send requests
+    with the browser's client certificate.
     """
 
     def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        """FastAPI's own handler, with our reading."""
+        """Wrap FastAPI's handler with strict parsing."""
         handle: Callable[[Request], Awaitable[Response]] = super().get_route_handler()
 
         async def strict(plain: Request) -> Response:
@@ -227,7 +228,7 @@ class StrictRoute(APIRoute):
 
 
 def _is_json(content_type: str) -> bool:
-    """As FastAPI reads it, which would take what else comes for a text."""
+    """Matches FastAPI's own check. FastAPI leaves other bodies unparsed."""
     message = Message()
     message["content-type"] = content_type
     kind, _, name = message.get_content_type().partition("/")

@@ -1,4 +1,4 @@
-"""HTTP server on sockets, limits, timeouts."""
+"""Serves an ASGI application on Unix and TCP sockets, with timeouts and size limits."""
 
 import asyncio
 import fcntl
@@ -19,10 +19,10 @@ from fastapi.exceptions import HTTPException
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
-from skep.api.errors import Problem, problem_answer, problem_json
+from skep.api.errors import Problem, problem_json, problem_response
 from skep.model.errors import RefusedError, UnavailableError
 
-# --- Sockets that listen: a unix socket that is ours alone, and TCP.
+# --- Listening sockets
 
 PATH_BYTES_MAX = 107
 """sockaddr_un of Linux, without its closing NUL."""
@@ -34,20 +34,20 @@ _PEER = struct.Struct("3i")  # struct ucred: pid, uid, gid
 
 
 def peer_of(connection: socket.socket) -> tuple[int, int]:
-    """PID and user ID of the process at the other end, as the kernel tells them."""
+    """The PID and user ID of the peer process, from the kernel."""
     pid, uid, _ = _PEER.unpack(connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))
     return pid, uid
 
 
 def listen_unix(path: Path, flag: str = "--socket") -> socket.socket:
-    """A listening socket at `path`, mode 0600. A socket that nobody listens on any more is replaced.
+    """Listen at `path` with mode 0600, replacing a stale socket.
 
-    RefusedError: somebody listens there, something else lies there, or the path is too long; `flag` sets another.
+    Raises RefusedError if the path is in use, is not a socket or is too long. The error suggests `flag`.
     """
     if len(os.fsencode(path)) > PATH_BYTES_MAX:
         raise RefusedError(f"the socket path {path} is longer than {PATH_BYTES_MAX} bytes: set {flag}")
     try:
-        with _one_at_a_time(path.parent):
+        with _directory_lock(path.parent):
             _clear(path, flag)
             return _bind(path)
     except OSError as error:
@@ -55,9 +55,11 @@ def listen_unix(path: Path, flag: str = "--socket") -> socket.socket:
 
 
 @contextmanager
-def _one_at_a_time(folder: Path) -> Iterator[None]:
-    """Of two that find the same dead socket, the second would remove the first one's living one. The folder itself is
-    locked, so that no file is left among the sockets; where it can't be (NFS, not readable), it is left to luck."""
+def _directory_lock(folder: Path) -> Iterator[None]:
+    """Keep two processes from replacing the same stale socket: the second would remove the first one's new socket.
+
+    Locking the directory itself leaves no lock file. If that fails (NFS, no read access), continue without the lock.
+    """
     with ExitStack() as stack:
         with suppress(OSError):
             descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -80,13 +82,13 @@ def _clear(path: Path, flag: str) -> None:
 
 
 def _holder(path: Path) -> str:
-    """Who listens there; empty for a socket left behind by one that is gone."""
+    """A description of the listening process, or an empty string for a stale socket."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
         try:
             probe.connect(str(path))
         except ConnectionRefusedError:
             return ""
-        except BlockingIOError:  # its backlog is full: it lives, and the kernel tells no PID
+        except BlockingIOError:  # the backlog is full: the listener is alive, but its PID is unknown
             return "another process"
         return f"process {peer_of(probe)[0]}"
 
@@ -107,12 +109,12 @@ def _bind(path: Path) -> socket.socket:
 
 
 def listen_tcp(host: str, port: int, flag: str) -> socket.socket:
-    """A listening socket at an address; the empty host is all of this host's. UnavailableError where it is taken."""
+    """Listen on a TCP address; an empty host means all interfaces. Raises UnavailableError if it is in use."""
     both = not host and socket.has_dualstack_ipv6()
     family = socket.AF_INET6 if both or ":" in host else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
     try:
-        # Its connections inherit it: without, an answer in two parts waits 40 ms for the client's kernel.
+        # Connections inherit this. Without it, a response in two parts waits 40 ms for a delayed ACK.
         listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if both:
@@ -127,21 +129,22 @@ def listen_tcp(host: str, port: int, flag: str) -> socket.socket:
 
 
 def shown_address(host: str, port: int) -> str:
-    """`10.0.0.1:2476`, `[::1]:2476`; an IPv4 address that came through a socket for both is shown as one."""
+    """`10.0.0.1:2476` or `[::1]:2476`. An IPv4-mapped address is shown as IPv4."""
     plain = host.removeprefix("::ffff:") if "." in host else host
     return f"[{plain}]:{port}" if ":" in plain else f"{plain}:{port}"
 
 
-# --- uvicorn's protocol with bounds: for the time that a request may take to come, its headers, and slow readers.
+# --- Timeouts and header limits
 
 
 @dataclass(frozen=True, slots=True)
 class Patience:
-    """`request_s`: from the connection, or the first byte of a request, to its last: 4 MiB at 140 kB a second.
+    """The timeouts of a server.
 
-    `stuck_s`: a reader that takes nothing for so long is let go; events can be taken up again.
-    `idle_s`: a connection is kept for the next request; whole seconds, as those of `grace_s`.
-    `grace_s`: how long requests under way may take once the server stops. Those that only wait end at once.
+    `request_s`: to receive a request, from the connect or its first byte. Allows 4 MiB at 140 kB/s.
+    `stuck_s`: until a client that reads nothing is disconnected. It can resume an event stream later.
+    `idle_s`: keep-alive between requests.
+    `grace_s`: for running requests at shutdown. Long polls and streams end at once.
     """
 
     request_s: float = 30.0
@@ -150,8 +153,8 @@ class Patience:
     grace_s: int = 1
 
 
-class PatientConfig(uvicorn.Config):
-    """uvicorn's settings, and how patient it is."""
+class ServerConfig(uvicorn.Config):
+    """uvicorn's settings, with skep's timeouts."""
 
     patience = Patience()
 
@@ -160,14 +163,17 @@ HEAD_BYTES_MAX = 64 * 1024
 """Headers of one request. httptools itself has no limit. Chunk sizes and trailers count as well."""
 
 FRAMING = 8
-"""Sizes of chunks may take an eighth of what they frame: more is no way to send a body."""
+"""Chunk headers may add up to an eighth of the body's size."""
 
 
-class PatientProtocol(HttpToolsProtocol):
-    """What it refuses, it refuses with a Problem: at once where no request can be told, else by the scope's state,
-    where `refused` has status and Problem for `serving` to answer with."""
+class LimitedProtocol(HttpToolsProtocol):
+    """uvicorn's protocol with timeouts and a header limit.
 
-    config: PatientConfig
+    An incomplete or malformed request gets a Problem directly. Other rejections put the status and the Problem into the
+    scope's state as `refused`, and the wrapper in `_config` sends them.
+    """
+
+    config: ServerConfig
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -200,7 +206,7 @@ class PatientProtocol(HttpToolsProtocol):
         self._start_clock()
 
     def on_headers_complete(self) -> None:
-        if not self.url.startswith(b"/"):  # absolute-form, authority-form: for proxies, and this is none
+        if not self.url.startswith(b"/"):  # absolute-form and authority-form are for proxies
             self.scope["state"]["refused"] = (403, Problem("proxy requests are not supported", "Forbidden"))
             self.url = b"/"
         head_bytes = len(self.url) + sum(len(name) + len(value) for name, value in self.headers)
@@ -235,19 +241,19 @@ class PatientProtocol(HttpToolsProtocol):
         if again:
             self._stop_clock()
         if self._deadline is None:
-            self._deadline = self.loop.call_later(self.config.patience.request_s, self._too_late)
+            self._deadline = self.loop.call_later(self.config.patience.request_s, self._on_timeout)
 
     def _stop_clock(self) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
             self._deadline = None
 
-    def _too_late(self) -> None:
+    def _on_timeout(self) -> None:
         self._deadline = None
         self._refuse(408, Problem(f"the request timed out after {self.config.patience.request_s:g} s", "TooSlow"))
 
     def _refuse(self, status: int, problem: Problem) -> None:
-        """Answer where that can be understood, and close."""
+        """Send the error unless another response has started, then close the connection."""
         if self.transport.is_closing():
             return
         if not self._answered():
@@ -265,29 +271,29 @@ class PatientProtocol(HttpToolsProtocol):
         return self.cycle.response_started or bool(self.pipeline)
 
 
-# --- Runs an ASGI application on a socket until told to stop.
+# --- The server
 
 SEND_BYTES = 2 * 1024 * 1024
-"""What a unix socket may hold of an answer; the kernel doubles it for its own books. A list of ten thousand workloads
-is 3 MB: with the kernel's 208 KiB it went in thirty pieces, and a turn of the controller came between each two."""
+"""The send buffer of a Unix socket; the kernel doubles it. A list of 10,000 workloads is 3 MB. With the default of 208
+KiB it takes 30 writes, and a reconcile runs after each."""
 
 SO_SNDBUFFORCE = 32
 """asm-generic/socket.h: as SO_SNDBUF, but beyond net.core.wmem_max, for root."""
 
 
-class PeerProtocol(PatientProtocol):
-    """Puts who is at the other end of the socket into the scope's state: `peer` is `uid 0 (root)`."""
+class PeerProtocol(LimitedProtocol):
+    """Puts the socket's user into the scope's state as `peer`, such as `uid 0 (root)`."""
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         connection = transport.get_extra_info("socket")
-        _widen(connection)
+        _enlarge_send_buffer(connection)
         _, uid = peer_of(connection)
         self.app_state = {**self.app_state, "peer": user(uid), "may_change": True}
 
 
-def _widen(connection: socket.socket) -> None:
-    """As far as the kernel lets us."""
+def _enlarge_send_buffer(connection: socket.socket) -> None:
+    """Enlarge the send buffer as far as the kernel allows."""
     try:
         connection.setsockopt(socket.SOL_SOCKET, SO_SNDBUFFORCE, SEND_BYTES)
     except OSError:
@@ -304,7 +310,7 @@ def user(uid: int) -> str:
 
 
 class ApiServer:
-    """One socket, one application; several live side by side in a process, and signals stay their owner's."""
+    """Serves an application on a Unix socket. Installs no signal handlers, so a process can run several servers."""
 
     def __init__(self, socket_path: Path, app: ASGIApp, patience: Patience | None = None) -> None:
         self._path = socket_path
@@ -312,35 +318,34 @@ class ApiServer:
         self._patience = patience or Patience()
 
     async def serve(self, stop: asyncio.Event) -> None:
-        """Answer until `stop`, then finish what is under way and remove the socket.
+        """Serve until `stop`, then finish running requests and remove the socket.
 
-        The application finds `stop` in its scope's state. Raises as `listen_unix`.
+        The application finds `stop` in its scope's state. Raises the errors of `listen_unix`.
         """
         with listen_unix(self._path) as listener, removed_at_exit(self._path):
             await serve_on(listener, self._app, PeerProtocol, self._patience, stop)
 
 
-Admit = Callable[[socket.socket, Callable[[], PatientProtocol]], Coroutine[Any, Any, None]]
+Admit = Callable[[socket.socket, Callable[[], LimitedProtocol]], Coroutine[Any, Any, None]]
 """Accepts connections of a listening socket until cancelled, and gives each a protocol."""
 
 
 async def serve_on(
     listener: socket.socket,
     app: ASGIApp,
-    protocol: type[PatientProtocol],
+    protocol: type[LimitedProtocol],
     patience: Patience,
     stop: asyncio.Event,
     admit: Admit | None = None,
 ) -> None:
-    """Answer on a listening socket until `stop`; the application finds `stop`, or one of its connection's own, and
-    `peer` in its scope's state.
+    """Serve on a listening socket until `stop`. `admit` replaces the default accept loop.
 
-    admit: who accepts the connections; all are taken as they come where nobody is named.
+    The scope's state contains `peer` and `stop`. A protocol may supply its own `stop` per connection.
     """
     config = _config(app, protocol, patience, stop)
     server = _Server(config, stop)
 
-    def make() -> PatientProtocol:
+    def make() -> LimitedProtocol:
         return protocol(config=config, server_state=server.server_state, app_state={})
 
     try:
@@ -355,14 +360,14 @@ async def serve_on(
         server.close_listeners()
 
 
-def _config(app: ASGIApp, protocol: type[PatientProtocol], patience: Patience, stop: asyncio.Event) -> uvicorn.Config:
+def _config(app: ASGIApp, protocol: type[LimitedProtocol], patience: Patience, stop: asyncio.Event) -> uvicorn.Config:
     async def answer(scope: Scope, receive: Receive, send: Send) -> None:
         scope["state"].setdefault("stop", stop)
         refused: tuple[int, Problem] | None = scope["state"].get("refused")
-        asked = app if refused is None else problem_answer(*refused)
+        asked = app if refused is None else problem_response(*refused)
         await asked(scope, receive, send)
 
-    config = PatientConfig(
+    config = ServerConfig(
         answer,
         http=protocol,
         ws="none",
@@ -386,17 +391,17 @@ class _Server(uvicorn.Server):
         self._stop = stop
 
     async def main_loop(self) -> None:
-        """Wait to be stopped. uvicorn's own looks ten times a second, most of what an idle skep would burn."""
+        """Wait for `stop`. uvicorn's own loop polls ten times a second, which would dominate idle CPU use."""
         await self.on_tick(0)
         await self._stop.wait()
 
     @contextmanager
     def capture_signals(self) -> Iterator[None]:
-        """Leave the signals to the owner: with two servers in a process the last would keep them."""
+        """Install no signal handlers. With two servers in a process, only the last would get the signals."""
         yield
 
     def close_listeners(self) -> None:
-        """Also when it was cancelled, which skips the orderly end."""
+        """Needed after a cancellation, which skips uvicorn's shutdown."""
         for listener in getattr(self, "servers", ()):
             listener.close()
 
@@ -404,17 +409,17 @@ class _Server(uvicorn.Server):
 @contextmanager
 def removed_at_exit(path: Path) -> Iterator[None]:
     """Unlinks the socket, unless another one has taken its place."""
-    ours = _mark(path)
+    ours = _file_identity(path)
     try:
         yield
     finally:
-        if _mark(path) == ours:
+        if _file_identity(path) == ours:
             path.unlink()
 
 
-def _mark(path: Path) -> tuple[int, ...] | None:
-    """Differs for each socket that was ever made there: a new one often gets the inode of the old one, which was
-    closed already while requests were finished. None where there is nothing."""
+def _file_identity(path: Path) -> tuple[int, ...] | None:
+    """Identifies the socket file, or None if it is missing. Includes the mtime, because a new socket often reuses the
+    inode of the old one, which is closed while the last requests finish."""
     try:
         status = path.lstat()
     except FileNotFoundError:
@@ -422,25 +427,25 @@ def _mark(path: Path) -> tuple[int, ...] | None:
     return status.st_dev, status.st_ino, status.st_mtime_ns
 
 
-# --- How much a request may bring, and all of them together.
+# --- Body limits
 
 BODY_BYTES_MAX = 4 * 1024 * 1024
 """A spec is a few KiB; a folder of a thousand of them still fits."""
 
 HELD_BYTES_MAX = 16 * 1024 * 1024
-"""Bodies of all requests under way: a body costs several times its length while it is read."""
+"""The total body size of all running requests. Parsing a body takes several times its size in memory."""
 
 
 class BodyLimit:
-    """Ends the reading of a larger body with a 413 that FastAPI passes on (Starlette's own limit speaks plain text),
-    and with a 503 where others hold too much already. A length that is told beforehand is believed."""
+    """Returns 413 for a body or Content-Length above BODY_BYTES_MAX, and 503 above HELD_BYTES_MAX. Starlette's own
+    limit would respond in plain text."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
         self._held = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        taken, told = 0, _told_length(scope)
+        taken, told = 0, _content_length(scope)
 
         async def receive_some() -> Message:
             nonlocal taken
@@ -462,6 +467,6 @@ class BodyLimit:
             self._held -= taken
 
 
-def _told_length(scope: Scope) -> int:
-    """Content-Length; 0 where there is none. The parser has refused what is no number."""
+def _content_length(scope: Scope) -> int:
+    """Content-Length, or 0 if absent. The HTTP parser has already validated it."""
     return next((int(value) for name, value in scope.get("headers", ()) if name == b"content-length"), 0)

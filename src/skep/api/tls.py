@@ -1,4 +1,4 @@
-"""TLS listener and handshakes."""
+"""The HTTPS listener: requires client certificates, reloads renewed files and logs rejected clients."""
 
 import asyncio
 import errno
@@ -20,37 +20,39 @@ from starlette.types import ASGIApp
 
 from skep.api.access import Role, foreign_page, tls_peer
 from skep.api.errors import Problem
-from skep.api.server import Patience, PatientProtocol, listen_tcp, serve_on, shown_address
+from skep.api.server import LimitedProtocol, Patience, listen_tcp, serve_on, shown_address
 from skep.files import Stamps, stamps, unreadable
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import listen_address
 
-# --- Handshakes that fail: what is still said to the client, and what it means in words.
+log = structlog.get_logger()
+
+# --- Failed handshakes
 
 PLAIN_ANSWER = (
     b"HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n"
     b"this port speaks HTTPS: use https://\n"
 )
-"""To those who speak plain HTTP, for whom an alert is noise."""
+"""The response to plain HTTP clients, which cannot read a TLS alert."""
 
 NO_CERTIFICATE = "no client certificate was sent"
 PLAIN_HTTP = "the client uses plain HTTP"
 
 
 class HandshakeError(ssl.SSLError):
-    """A handshake failed. `alert` is what TLS still has to say to the other side: asyncio itself would drop it, and
-    the client would know no more than that the connection is gone."""
+    """A failed handshake with its unsent TLS `alert`. asyncio would drop the alert, and the client would only see a
+    closed connection."""
 
     def __init__(self, cause: ssl.SSLError, alert: bytes) -> None:
         super().__init__(*cause.args)
         self.cause, self.alert = cause, alert
 
-    def last_words(self) -> bytes:
-        """What the client is told before the connection is closed."""
+    def final_bytes(self) -> bytes:
+        """The bytes to send before closing the connection."""
         return PLAIN_ANSWER if handshake_fault(self.cause) == PLAIN_HTTP else self.alert
 
 
-class _WatchedObject(ssl.SSLObject):
+class _AlertingObject(ssl.SSLObject):
     outgoing: ssl.MemoryBIO
 
     def do_handshake(self) -> None:
@@ -60,49 +62,44 @@ class _WatchedObject(ssl.SSLObject):
             raise
         except ssl.SSLError as error:
             raise HandshakeError(error, self.outgoing.read()) from error
-        if self.session_reused and _is_over(self.getpeercert()):
+        if self.session_reused and _is_expired(self.getpeercert()):
             raise HandshakeError(_expired(), b"")
 
 
-def _is_over(certificate: Mapping[str, Any] | None) -> bool:
-    """Whether a certificate has expired, or is none."""
+def _is_expired(certificate: Mapping[str, Any] | None) -> bool:
+    """Whether a certificate is expired or missing."""
     return not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) <= time.time()
 
 
 def _expired() -> ssl.SSLCertVerificationError:
-    """As OpenSSL says it of certificates that are shown."""
+    """The error that OpenSSL raises for an expired certificate."""
     error = ssl.SSLCertVerificationError(1, "certificate has expired")
     error.verify_code, error.verify_message = _EXPIRED, "certificate has expired"
     return error
 
 
-class WatchedContext(ssl.SSLContext):
+class AlertingContext(ssl.SSLContext):
     """A context whose handshakes fail with HandshakeError.
 
-    Sessions of TLS 1.2 are remembered by OpenSSL, and Python can't forbid it: one that is taken up again is asked
-    whether its certificate has expired since. Those of other CAs were another context's.
+    Python cannot disable OpenSSL's TLS 1.2 session cache, so resumed sessions are checked for an expired certificate. A
+    change of CA creates a new context with an empty cache.
     """
 
-    sslobject_class = _WatchedObject
+    sslobject_class = _AlertingObject
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *args: Any, **options: Any) -> ssl.SSLObject:
-        """As ssl's own."""
+        """Keep the outgoing buffer, to read the alert from it."""
         made = super().wrap_bio(incoming, outgoing, *args, **options)
-        assert isinstance(made, _WatchedObject)
+        assert isinstance(made, _AlertingObject)
         made.outgoing = outgoing
         return made
 
 
 _EXPIRED = 10
 _VERIFICATION = {
-    2: "the client certificate is not signed by the client CA",
-    7: "the client certificate is not signed by the client CA",
+    **dict.fromkeys((2, 7, 18, 19, 20, 21), "the client certificate is not signed by the client CA"),
     9: "the client certificate is not valid yet",
     _EXPIRED: "the client certificate has expired",
-    18: "the client certificate is not signed by the client CA",
-    19: "the client certificate is not signed by the client CA",
-    20: "the client certificate is not signed by the client CA",
-    21: "the client certificate is not signed by the client CA",
     26: "the certificate is not valid for client authentication",
 }
 """X509_V_ERR_ of OpenSSL."""
@@ -117,7 +114,7 @@ _REASONS = {
 
 
 def handshake_fault(error: Exception) -> str:
-    """Why a handshake failed, without anything that the other side could have chosen."""
+    """The reason for a failed handshake. Contains no text that the client controls."""
     cause = error.cause if isinstance(error, HandshakeError) else error
     if isinstance(cause, ssl.SSLCertVerificationError):
         return _VERIFICATION.get(cause.verify_code, f"the client certificate is invalid: {cause.verify_message}")
@@ -132,12 +129,10 @@ def handshake_fault(error: Exception) -> str:
     return _REASONS.get(reason, f"TLS failed ({reason})")
 
 
-# --- The certificates that we show and the CA that we ask for, read again when their files were renewed.
+# --- Loading certificates
 
-log = structlog.get_logger()
-
-LOOK_EVERY_S = 2.0
-"""How long a renewed certificate may go unnoticed: three stats, and only while somebody is connected, or connects."""
+RELOAD_INTERVAL_S = 2.0
+"""The interval between checks for renewed files. A check takes three stat calls and runs only if there are clients."""
 
 CLIENT_CA = "client CA"
 
@@ -146,28 +141,28 @@ _CERTIFICATE = re.compile(r"BEGIN [A-Z ]*CERTIFICATE-----(.+?)-----END", re.DOTA
 
 @dataclass(frozen=True, slots=True)
 class ServerFiles:
-    """Paths of PEM files: what the server shows, its key, and who may have signed its clients' certificates."""
+    """Paths of PEM files: the server certificate, its key and the client CA."""
 
     cert: str
     key: str
     client_ca: str
 
     def stamps(self) -> Stamps:
-        """As specs.renewed has them, of all files."""
+        """A value that changes when any of the files does."""
         return stamps((self.cert, self.key, self.client_ca))
 
 
 class Certificates:
-    """The TLS context of a server. Renewed files count for connections from then on.
+    """The TLS context of a server. Renewed files apply to new connections.
 
-    `client_cas` are the certificates of the CAs that the context asks for. `replaced` is called when one of them was
-    taken away: whoever was let in by it may have no right to stay.
+    `client_cas` are the trusted CA certificates. `replaced` is called when one is removed, because open connections may
+    depend on it.
     """
 
     replaced: Callable[[], None]
 
-    def __init__(self, files: ServerFiles, look_every_s: float = LOOK_EVERY_S) -> None:
-        """RefusedError names the file that is of no use, and why."""
+    def __init__(self, files: ServerFiles, look_every_s: float = RELOAD_INTERVAL_S) -> None:
+        """Raises RefusedError if a file is unusable."""
         self.files, self._look_every_s = files, look_every_s
         self.replaced = lambda: None
         self._stamps = files.stamps()
@@ -176,13 +171,13 @@ class Certificates:
         self._looked_s = time.monotonic()
 
     def context(self) -> ssl.SSLContext:
-        """For the next connection. Files that are of no use are told once, and the ones before them stay."""
+        """The context for the next connection. Unusable new files are logged once, and the old context stays."""
         if time.monotonic() - self._looked_s >= self._look_every_s:
             self.look()
         return self._context
 
     def look(self) -> None:
-        """At the files, now."""
+        """Reload the files if they have changed."""
         self._looked_s = time.monotonic()
         now = self.files.stamps()
         if now == self._stamps:
@@ -201,11 +196,11 @@ class Certificates:
 
 
 def server_context(files: ServerFiles) -> ssl.SSLContext:
-    """TLS 1.2 or newer; clients need a certificate for clients that the CA signed. RefusedError as Certificates."""
-    context = WatchedContext(ssl.PROTOCOL_TLS_SERVER)
+    """Require TLS 1.2 or later and a client certificate signed by the CA. Raises RefusedError for unusable files."""
+    context = AlertingContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.verify_mode = ssl.CERT_REQUIRED
-    # A ticket would be taken up again without a look at the certificate, which may have expired since.
+    # A session ticket would skip the check of the certificate, which may have expired since.
     context.options |= ssl.OP_NO_TICKET | ssl.OP_NO_RENEGOTIATION
     context.num_tickets = 0
     _load_own(context, files)
@@ -234,7 +229,7 @@ def _load_ca(context: ssl.SSLContext, path: str) -> None:
 
 
 def _reason(error: OSError) -> str:
-    """OpenSSL's word, or the system's where the file went away meanwhile."""
+    """OpenSSL's reason, or the system's if the file has disappeared."""
     return str(error.reason if isinstance(error, ssl.SSLError) else error.strerror)
 
 
@@ -250,67 +245,67 @@ def _text(path: str, what: str) -> str:
         raise RefusedError(unreadable(what, path, error)) from error
 
 
-# --- The log of those who were not let in: each is told, and none can fill it.
+# --- Logging rejected clients
 
 AGAIN_AFTER_S = 60.0
-"""The same host with the same fault is told again after this, with how often it came meanwhile."""
+"""The same host and reason are logged again after this time, with the number of repeats."""
 
 HOSTS_MAX = 1024
-"""Hosts and faults that are remembered; the oldest goes, so that nobody who changes address makes us grow."""
+"""Tracked pairs of host and reason. The oldest is evicted, so changing addresses cannot exhaust memory."""
 
 
 class Refusals:
-    """Tells each refusal once for each host and fault."""
+    """Logs rejected clients, rate-limited per host and reason."""
 
     def __init__(self, clock_s: Callable[[], float] = time.monotonic) -> None:
         self._clock_s = clock_s
-        self._told: OrderedDict[tuple[str, str], tuple[float, int]] = OrderedDict()
+        self._logged: OrderedDict[tuple[str, str], tuple[float, int]] = OrderedDict()
 
     def tell(self, host: str, peer: str, reason: str) -> None:
-        """`peer` is the host and the port that it came from."""
+        """`peer` is the client's host and port."""
         now_s = self._clock_s()
-        told_s, more = self._told.get((host, reason), (-AGAIN_AFTER_S, 0))
+        told_s, more = self._logged.get((host, reason), (-AGAIN_AFTER_S, 0))
         if now_s - told_s < AGAIN_AFTER_S:
-            self._told[host, reason] = told_s, more + 1
+            self._logged[host, reason] = told_s, more + 1
             return
-        self._told[host, reason] = now_s, 0
-        self._told.move_to_end((host, reason))
-        if len(self._told) > HOSTS_MAX:
-            self._told.popitem(last=False)
+        self._logged[host, reason] = now_s, 0
+        self._logged.move_to_end((host, reason))
+        if len(self._logged) > HOSTS_MAX:
+            self._logged.popitem(last=False)
         log.warning("refused over TLS", peer=peer, reason=reason, **({"meanwhile": more} if more else {}))
 
 
-# --- HTTPS for those who show a certificate: other hosts may come, and none without a certificate of our CA of clients.
+# --- The server
 
 FLAG = "--tls-listen"
 
 HANDSHAKE_S = 10.0
-"""For a handshake; a second is much, and strangers may hold a place for so long."""
+"""The handshake timeout. An unauthenticated client can hold a slot for this long."""
 
 HANDSHAKES_MAX = 256
-"""At once: whoever comes then waits in the backlog. Each holds a file and some 300 kB."""
+"""Concurrent handshakes; further clients wait in the backlog. Each takes a file descriptor and about 300 kB."""
 
 CROWDED_S = 2.0
-"""For a handshake while more than half of the places are taken: who says nothing keeps nobody else out for long.
-Measured: 600 who said nothing held up the next for 20 s before, and the half that they may keep is enough for all."""
+"""The handshake timeout while over half of the slots are taken. Without it, 600 idle connections were measured to delay
+the next client by 20 s."""
 
 CLOSING_S = 5
-"""How long the other side may take to say goodbye as well."""
+"""The timeout for the client's side of the TLS shutdown."""
 
 LINGER_S = 1.0
 LINGER_BYTES_MAX = 64 * 1024
-"""What a refused client may still send while it reads why: a close with unread data would take the reason from it."""
+"""Bytes to discard from a rejected client. Closing with unread data would reset the connection and lose the alert."""
 
 _FULL = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _OVER = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
-"""The listening socket is no more. All else that accept says is about a connection that was lost on its way."""
+"""The listening socket is closed. Other errors of accept concern a single lost connection."""
 
 
-class TlsProtocol(PatientProtocol):
-    """Puts the certificate's name into the scope's state as `peer`, and lets it do what its role may.
+class TlsProtocol(LimitedProtocol):
+    """Puts the certificate's name into the scope's state as `peer`, and enforces its role.
 
-    `tell` logs who asks for more: those who may do nothing as they come, a viewer once it would change something.
-    `is_trusted` looks whether the CAs that it was let in by are still those of clients.
+    `tell` logs a rejection: on connect for a client without a role, and on a write for a viewer.
+    `is_trusted` checks that the CAs from the time of the handshake are still trusted.
     """
 
     tell: Callable[[str], None]
@@ -319,18 +314,17 @@ class TlsProtocol(PatientProtocol):
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self.over = asyncio.Event()
-        self.app_state = {**self.app_state, "stop": self.over}
         self.tls_peer = tls_peer(transport.get_extra_info("ssl_object").getpeercert())
         may_change = self.tls_peer.role is Role.ADMIN
-        self.app_state = {**self.app_state, "peer": self.tls_peer.name, "may_change": may_change}
+        self.app_state = {**self.app_state, "stop": self.over, "peer": self.tls_peer.name, "may_change": may_change}
         if self.tls_peer.role is Role.NONE:
             self.tell(self.tls_peer.bounds())
 
     def on_headers_complete(self) -> None:
         if not self.is_trusted():
-            self._part()
+            self._disconnect()
             return
-        words, page = self.tls_peer.objection(self.parser.get_method().decode("ascii", "replace")), ""
+        words, page = self.tls_peer.denial_reason(self.parser.get_method().decode("ascii", "replace")), ""
         if words and self.tls_peer.role is Role.VIEWER:
             self.tell(self.tls_peer.bounds())
         elif not words and (page := foreign_page(self.headers)):
@@ -339,25 +333,21 @@ class TlsProtocol(PatientProtocol):
             self.scope["state"]["refused"] = (403, Problem(words or page, "Forbidden"))
         super().on_headers_complete()
 
-    def _part(self) -> None:
-        """Close the connection in place of an answer to this request: nobody has looked at it, and whoever has a
-        certificate of the new CA asks again."""
+    def _disconnect(self) -> None:
+        """Close the connection without running the request. The client can retry with a certificate of the new CA."""
         self.shutdown()
         self.scope["state"]["refused"] = (403, Problem("the client CA was replaced", "Forbidden"))
         super().on_headers_complete()
 
     def shutdown(self) -> None:
-        """End streams at once, another request once it has its answer, and then the connection."""
+        """End streams at once, let any other request finish, and then close the connection."""
         self.over.set()
         if not self.transport.is_closing():
             super().shutdown()
 
 
 class TlsServer:
-    """The application on `address`, HOST:PORT, over TLS. It may be served on a unix socket as well.
-
-    `port` is the one it listens on, 0 before.
-    """
+    """Serves the application over TLS on HOST:PORT. `port` is 0 until the server listens."""
 
     def __init__(
         self,
@@ -367,54 +357,55 @@ class TlsServer:
         patience: Patience | None = None,
         handshake_s: float = HANDSHAKE_S,
     ) -> None:
-        """ValueError where `address` is none."""
+        """Raises ValueError for an invalid address."""
         self._host, self._wanted = listen_address(address)
         self._app, self._patience = app, patience or Patience()
-        self._door = Door(certificates, Refusals(), handshake_s)
+        self._door = TlsAcceptor(certificates, Refusals(), handshake_s)
         self.port = 0
 
     async def serve(self, stop: asyncio.Event) -> None:
-        """Answer until `stop`. UnavailableError where the address is taken."""
+        """Serve until `stop`. Raises UnavailableError if the address is in use."""
         with listen_tcp(self._host, self._wanted, FLAG) as listener:
             self.port = listener.getsockname()[1]
             log.info("serving HTTPS", address=shown_address(self._host, self.port))
             await serve_on(listener, self._app, TlsProtocol, self._patience, stop, self._door.admit)
 
 
-class Door:
-    """Accepts connections and makes the handshake of each. asyncio's own servers tell nobody of those that fail."""
+class TlsAcceptor:
+    """Accepts connections and runs their handshakes. asyncio's own servers do not report failed handshakes."""
 
     def __init__(self, certificates: Certificates, refusals: Refusals, handshake_s: float) -> None:
         self._certificates, self._refusals, self._handshake_s = certificates, refusals, handshake_s
-        self._greeted: set[asyncio.Task[None]] = set()
+        self._handshakes: set[asyncio.Task[None]] = set()
         self._open: WeakSet[TlsProtocol] = WeakSet()
-        certificates.replaced = self._part
+        certificates.replaced = self._disconnect
 
-    async def admit(self, listener: socket.socket, make: Callable[[], PatientProtocol]) -> None:
-        """Until cancelled; nothing that a client does ends it."""
+    async def admit(self, listener: socket.socket, make: Callable[[], LimitedProtocol]) -> None:
+        """Accept connections until cancelled. No client can end the loop."""
         room = asyncio.Semaphore(HANDSHAKES_MAX)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch())
             while True:
                 await room.acquire()
                 connection, address = await _accepted(listener)
-                task = tasks.create_task(self._greet(connection, address, make))
-                self._greeted.add(task)
-                task.add_done_callback(self._greeted.discard)
-                task.add_done_callback(partial(_leave, room, connection))
+                task = tasks.create_task(self._connect(connection, address, make))
+                self._handshakes.add(task)
+                task.add_done_callback(self._handshakes.discard)
+                task.add_done_callback(partial(_release_slot, room, connection))
 
     async def _watch(self) -> None:
-        """A client that only listens, or waits, would not make anybody look at the files."""
+        """Check the files periodically, because streaming and waiting clients trigger no check."""
         while True:
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(RELOAD_INTERVAL_S)
             if self._connected():
                 self._certificates.look()
 
     def _connected(self) -> list[TlsProtocol]:
         return [one for one in self._open if one.transport is not None and not one.transport.is_closing()]
 
-    def _part(self) -> None:
-        """All were let in by the one before, or are still in their handshake and will be asked with each request."""
+    def _disconnect(self) -> None:
+        """Close all connections, which the old CA admitted. Handshakes in progress are checked at their first
+        request."""
         parted = self._connected()
         for protocol in parted:
             protocol.shutdown()
@@ -424,10 +415,10 @@ class Door:
         self._certificates.look()
         return client_cas <= self._certificates.client_cas
 
-    async def _greet(
-        self, connection: socket.socket, address: tuple[str, int], make: Callable[[], PatientProtocol]
+    async def _connect(
+        self, connection: socket.socket, address: tuple[str, int], make: Callable[[], LimitedProtocol]
     ) -> None:
-        """The spare is the same connection: asyncio closes its own as soon as a handshake fails."""
+        """Run a handshake. asyncio closes the socket on failure, so a duplicate is kept for sending the alert."""
         tell = partial(self._refusals.tell, address[0], shown_address(*address))
         try:
             spare = connection.dup()
@@ -438,15 +429,15 @@ class Door:
         with spare:
             try:
                 await self._handshake(connection, tell, make)
-            except Exception as error:  # whatever a stranger sends ends nothing but his own connection
+            except Exception as error:  # bad input must end only this connection
                 tell(handshake_fault(error))
                 if isinstance(error, HandshakeError):
-                    await _say_and_close(spare, error.last_words())
+                    await _send_and_close(spare, error.final_bytes())
 
-    def _greeted_by(
-        self, client_cas: frozenset[str], tell: Callable[[str], None], make: Callable[[], PatientProtocol]
-    ) -> PatientProtocol:
-        """A protocol that can tell of its peer from its first moment on."""
+    def _make_protocol(
+        self, client_cas: frozenset[str], tell: Callable[[str], None], make: Callable[[], LimitedProtocol]
+    ) -> LimitedProtocol:
+        """Create a protocol whose callbacks are set before `connection_made` runs."""
         protocol = make()
         if isinstance(protocol, TlsProtocol):
             protocol.tell = tell
@@ -455,13 +446,13 @@ class Door:
         return protocol
 
     async def _handshake(
-        self, connection: socket.socket, tell: Callable[[str], None], make: Callable[[], PatientProtocol]
+        self, connection: socket.socket, tell: Callable[[str], None], make: Callable[[], LimitedProtocol]
     ) -> None:
         loop = asyncio.get_running_loop()
         context = self._certificates.context()
-        crowded = len(self._greeted) > HANDSHAKES_MAX // 2
+        crowded = len(self._handshakes) > HANDSHAKES_MAX // 2
         await loop.connect_accepted_socket(
-            partial(self._greeted_by, self._certificates.client_cas, tell, make),
+            partial(self._make_protocol, self._certificates.client_cas, tell, make),
             connection,
             ssl=context,
             ssl_handshake_timeout=min(self._handshake_s, CROWDED_S) if crowded else self._handshake_s,
@@ -470,7 +461,8 @@ class Door:
 
 
 async def _accepted(listener: socket.socket) -> tuple[socket.socket, tuple[str, int]]:
-    """The next connection and its peer. asyncio's own sock_accept loses the one that comes as it is cancelled."""
+    """The next connection and its address. asyncio's sock_accept loses a connection if it is cancelled as one
+    arrives."""
     while True:
         await _readable(listener)
         try:
@@ -499,15 +491,15 @@ def _settle(ready: "asyncio.Future[None]") -> None:
         ready.set_result(None)
 
 
-def _leave(room: asyncio.Semaphore, connection: socket.socket, greeting: "asyncio.Task[None]") -> None:
-    """Whoever was not greeted to the end, or not at all, when the server stopped is not left hanging."""
+def _release_slot(room: asyncio.Semaphore, connection: socket.socket, greeting: "asyncio.Task[None]") -> None:
+    """Release the slot, and close the connection if a shutdown cancelled its handshake."""
     room.release()
     if greeting.cancelled():
         connection.close()
 
 
-async def _say_and_close(spare: socket.socket, words: bytes) -> None:
-    """Whoever does not listen is not waited for."""
+async def _send_and_close(spare: socket.socket, words: bytes) -> None:
+    """Send the last bytes to a rejected client, for at most LINGER_S."""
     spare.setblocking(False)
     loop = asyncio.get_running_loop()
     with suppress(OSError, TimeoutError):

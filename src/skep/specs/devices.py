@@ -1,4 +1,4 @@
-"""What a container may use of its host beyond a container's own: devices and GPUs, as docker's users write them."""
+"""The schemas of a workload's `Devices` and `GPUs`, with Docker's short forms."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -9,14 +9,14 @@ from pydantic import AfterValidator, BeforeValidator
 from skep.model.errors import Fault
 from skep.model.json import Json
 from skep.model.spec import Device, Gpus
-from skep.specs.fields import refusing, twice
+from skep.specs.fields import twice, validated_by
 from skep.specs.schema import Properties
 
 PERMISSIONS = "rwm"
-"""Docker's default: reading, writing, and making device files of the kind."""
+"""Docker's default: read, write and mknod."""
 
 GPUS_MAX = 1024
-"""Far more than a host has; an engine that is asked for what is no number to it would refuse each container anew."""
+"""More than any host has. A count that overflows in the engine would fail every container creation."""
 
 ALL = -1
 """The Engine API's number for all GPUs."""
@@ -27,7 +27,7 @@ _GPU_LIST = re.compile(rf'("?)device=({_GPU}(?:,{_GPU})*)\1')
 _WORD = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 
 
-def device_in_full(given: Json) -> object:
+def expand_device(given: Json) -> object:
     """`/dev/fuse`, `/dev/a:/dev/b`, `/dev/a:rw`, `/dev/a:/dev/b:r`; raises ValueError for other text."""
     if not isinstance(given, str):
         return given
@@ -40,7 +40,7 @@ def device_in_full(given: Json) -> object:
     return {"Source": source, "Target": rest[0] if rest else source, "Permissions": permissions}
 
 
-def gpus_in_full(given: Json) -> object:
+def expand_gpus(given: Json) -> object:
     """`all`, a number, or `device=0,GPU-3a23c669`; raises ValueError for other text."""
     if given == "all" or (isinstance(given, int) and not isinstance(given, bool)):
         return {"Count": given}
@@ -66,7 +66,7 @@ def _permission_fault(permissions: str) -> str:
 
 
 def _in_order(permissions: str) -> str:
-    """`wr` and `rw` are one: what is stored and hashed has one order."""
+    """Normalise the order, so that `wr` and `rw` are stored and hashed alike."""
     return "".join(letter for letter in PERMISSIONS if letter in permissions)
 
 
@@ -97,9 +97,9 @@ def _count(given: object) -> object:
 class DevicePart(Properties):
     """An entry of `Devices`."""
 
-    source: Annotated[str, refusing(_path_fault)]
-    target: Annotated[str, refusing(_path_fault)] | None = None
-    permissions: Annotated[str, refusing(_permission_fault), AfterValidator(_in_order)] = PERMISSIONS
+    source: Annotated[str, validated_by(_path_fault)]
+    target: Annotated[str, validated_by(_path_fault)] | None = None
+    permissions: Annotated[str, validated_by(_permission_fault), AfterValidator(_in_order)] = PERMISSIONS
 
     def spec(self) -> Device:
         return Device(self.source, self.target or self.source, self.permissions)
@@ -109,9 +109,9 @@ class GpusPart(Properties):
     """`GPUs` of each container."""
 
     count: Annotated[int, BeforeValidator(_count)] | None = None
-    device_ids: tuple[Annotated[str, refusing(_gpu_fault)], ...] = ()
-    driver: Annotated[str, refusing(_driver_fault)] = ""
-    capabilities: tuple[Annotated[str, refusing(_word_fault)], ...] = ()
+    device_ids: tuple[Annotated[str, validated_by(_gpu_fault)], ...] = ()
+    driver: Annotated[str, validated_by(_driver_fault)] = ""
+    capabilities: tuple[Annotated[str, validated_by(_word_fault)], ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

@@ -1,4 +1,4 @@
-"""How people write where an engine is (`tcp://10.0.0.1:2376`, `ssh://ann@build`), and where we may listen."""
+"""Parses engine endpoints (`tcp://10.0.0.1:2376`, `ssh://ann@build`) and listen addresses."""
 
 import re
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ WANTED = (
 
 @dataclass(frozen=True, slots=True)
 class SshTarget:
-    """Who to log in as and where; `path` is the engine's socket over there, empty for docker's own choice."""
+    """An SSH login. `path` is the remote engine's socket, or empty for Docker's default."""
 
     host: str
     user: str = ""
@@ -26,7 +26,7 @@ class SshTarget:
 
 
 def endpoint_fault(endpoint: str) -> str:
-    """Why `endpoint` can't be one; empty when it can. Whether anybody is there is another question."""
+    """The syntax error in `endpoint`, or an empty string. Does not connect."""
     scheme, _, rest = endpoint.partition("://")
     try:
         if scheme == "ssh":
@@ -41,7 +41,7 @@ def endpoint_fault(endpoint: str) -> str:
 
 
 def ssh_target(endpoint: str) -> SshTarget:
-    """`ssh://[user@]host[:port][/path]` in its parts; ValueError says what is wrong with it."""
+    """Parse `ssh://[user@]host[:port][/path]`. Raises ValueError if it is invalid."""
     parts = urlsplit(endpoint)
     host, user = _as_written(parts), unquote(parts.username or "")
     if parts.password is not None:
@@ -56,18 +56,18 @@ def ssh_target(endpoint: str) -> SshTarget:
 
 
 def _as_written(parts: SplitResult) -> str:
-    """The host in its own spelling, which ssh's settings go by."""
+    """The host in its original case, which ssh matches against its configuration."""
     host, named = parts.hostname or "", parts.netloc.rpartition("@")[2]
     return host if named.startswith("[") else named[: len(host)]
 
 
 def without_password(endpoint: str) -> str:
-    """`endpoint` as it may be shown: a password that somebody wrote into it is left out."""
+    """`endpoint` for display, with any password masked."""
     return _PASSWORD.sub(r"\1:…@", endpoint)
 
 
 def shown_url(url: str) -> str:
-    """`url` as it may be shown: without a password, and without a query, which may be a signature."""
+    """`url` for display, without its password and its query, which may contain a signature."""
     return without_password(url.partition("?")[0])
 
 
@@ -79,9 +79,9 @@ def _check_address(parts: SplitResult) -> None:
 
 
 def loopback_address(text: str) -> tuple[str, int]:
-    """Address and port of `127.0.0.1:2476`, `localhost:2476` or `[::1]:2476`; port 0 takes a free one.
+    """Parse `127.0.0.1:2476`, `localhost:2476` or `[::1]:2476`. Port 0 selects a free port.
 
-    ValueError says what is wrong with it: others than loopback would let everybody in who reaches them.
+    Raises ValueError for any other address, because the listener has no authentication.
     """
     host, port = listen_address(text)
     host = "127.0.0.1" if host.lower() == "localhost" else host
@@ -95,10 +95,7 @@ def loopback_address(text: str) -> tuple[str, int]:
 
 
 def listen_address(text: str) -> tuple[str, int]:
-    """Host and port of `10.0.0.1:2476`, `[::]:2476` or `:2476`, which is every address of this host.
-
-    ValueError says what is wrong with it.
-    """
+    """Parse `10.0.0.1:2476`, `[::]:2476` or `:2476` (all interfaces). Raises ValueError if it is invalid."""
     match = _LISTENING.fullmatch(text)
     if match is None or int(match[2]) > 65535:
         raise ValueError(f'must be HOST:PORT, such as 127.0.0.1:8080, not "{text}"')

@@ -1,4 +1,4 @@
-"""Shared field types: names, sizes, durations, short forms."""
+"""Field types that schemas share: file modes, sizes, durations, names and lists without duplicates."""
 
 import json
 import re
@@ -12,7 +12,7 @@ from skep.model.errors import Fault
 from skep.specs.json_reader import Node, Shape
 from skep.specs.short_forms import duplicates, image_fault, name_fault
 
-# --- Modes of secrets and configs: octal numbers, which files write in several ways.
+# --- File modes of secrets and configs
 
 OCTAL = re.compile(r"0?o?[0-7]{3,4}")
 """`0o400`, `0400`, `400`, as text."""
@@ -32,12 +32,12 @@ def is_file_mode(keys: tuple[str, ...]) -> bool:
 
 
 def shown(mode: int) -> str:
-    """`0400`: as docker and `ls` write it, and as a spec may have it."""
+    """A mode in octal, such as `0400`. Specs accept this form."""
     return f"{mode:04o}"
 
 
 def with_octal_modes(canonical: str) -> str:
-    """The canonical text of a spec for people: `"0400"` where the store has 256."""
+    """The canonical text for display, with `"0400"` in place of 256."""
     spec = json.loads(canonical)
     files = [file for name in _FILES for file in spec.get(name.capitalize(), ()) if "Mode" in file]
     for file in files:
@@ -45,15 +45,15 @@ def with_octal_modes(canonical: str) -> str:
     return json.dumps(spec, ensure_ascii=False, separators=(",", ":")) if files else canonical
 
 
-def doubtful_modes(document: Node) -> Iterator[Fault]:
-    """Bare decimal numbers that were meant as octal: 400 is 0620. The text tells them apart, the number does not."""
+def ambiguous_modes(document: Node) -> Iterator[Fault]:
+    """Report decimal modes that were probably meant as octal: 400 is 0620. Only the source text shows this."""
     for field in document.fields:
         if field.name.casefold() in _FILES:
             for index, item in enumerate(field.node.items):
-                yield from _doubtful(item, f"{field.name.capitalize()}[{index}].Mode")
+                yield from _ambiguous(item, f"{field.name.capitalize()}[{index}].Mode")
 
 
-def _doubtful(item: Node, path: str) -> Iterator[Fault]:
+def _ambiguous(item: Node, path: str) -> Iterator[Fault]:
     for field in item.fields:
         text = field.node.text
         if field.name.casefold() == "mode" and field.node.shape is Shape.NUMBER and _is_meant_as_octal(text):
@@ -69,7 +69,7 @@ def _is_meant_as_octal(text: str) -> bool:
     return group | owner == owner and (others | group == group or (not group and others in (4, owner & 5)))
 
 
-# --- Values with units as people write them: sizes, durations. Annotated types for pydantic models.
+# --- Sizes and durations
 
 _SIZE = re.compile(r"([0-9]{1,18})(?:\.([0-9]{1,9}))? ?([kmgtp]?)i?b?", re.IGNORECASE)
 _UNIT_BYTES = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3, "t": 1024**4, "p": 1024**5}
@@ -82,9 +82,9 @@ SECONDS_MAX = 9_000_000_000
 
 
 def size_bytes(given: object) -> object:
-    """Bytes of `512MiB`, `1g`, `1.5GB`: units of 1024 as Docker reads them. Numbers are bytes already.
+    """Convert `512MiB`, `1g` or `1.5GB` to bytes, in units of 1024 as Docker does.
 
-    Raises ValueError for text that is no size; what is neither text nor number is left for the type check.
+    Raises ValueError for other strings. Values of other types are returned unchanged.
     """
     if not isinstance(given, str):
         return given
@@ -112,15 +112,15 @@ Duration = Annotated[float, BeforeValidator(duration_s), Field(ge=0, le=SECONDS_
 """Seconds, not negative: a number, or text such as `1m30s`."""
 
 
-# --- Types of fields that groups and workloads share.
+# --- Names, counts and lists
 
 COUNT_MAX = 10_000
-"""Members of one key. InfraKit and Swarm set none; 10,000 is far beyond what one controller was measured to keep, and
-far below what a slip of the finger (Count: 50000000) would ask for."""
+"""Members per object. InfraKit and Swarm have no limit. This one exceeds any measured size, and still catches a typo
+such as Count: 50000000."""
 
 
-def refusing(fault: Callable[[str], str]) -> AfterValidator:
-    """A validator that raises with what `fault` says of a text, and lets it pass where that is empty."""
+def validated_by(fault: Callable[[str], str]) -> AfterValidator:
+    """A validator from a function that returns an error message, or an empty string for a valid value."""
 
     def check(text: str) -> str:
         if message := fault(text):
@@ -130,12 +130,12 @@ def refusing(fault: Callable[[str], str]) -> AfterValidator:
     return AfterValidator(check)
 
 
-Name = Annotated[str, refusing(name_fault)]
-Image = Annotated[str, refusing(image_fault)]
+Name = Annotated[str, validated_by(name_fault)]
+Image = Annotated[str, validated_by(image_fault)]
 
 
 def twice(given: Mapping[str, object], field: str, values: Iterable[object] | None = None) -> Iterator[Fault]:
-    """A fault for each item of a list that was there before; `values` are what is compared, the items by default."""
+    """A fault for each duplicate in a list field. Compares `values` if given, otherwise the items."""
     items = given.get(field)
     compared = items if values is None else tuple(values)
     if isinstance(compared, tuple):
@@ -144,6 +144,6 @@ def twice(given: Mapping[str, object], field: str, values: Iterable[object] | No
 
 
 def objects(given: Mapping[str, object], field: str) -> Sequence[Mapping[str, object]]:
-    """The items of a list field; empty objects stand for items of another type, so that indices stay."""
+    """The items of a list field. Items that are not objects become empty ones, to preserve indices."""
     items = given.get(field)
     return [item if isinstance(item, Mapping) else {} for item in items] if isinstance(items, tuple) else []

@@ -1,4 +1,9 @@
-"""JSON as Go's encoding/json reads and writes it."""
+"""Reads and writes JSON as Go's encoding/json does, including its error texts.
+
+The output matches InfraKit's hashed and stored texts byte for byte. On input, field names are case-insensitive, unknown
+fields are ignored, the last duplicate wins, and absent or null values are zero values. Types are strict, and raw values
+keep their spelling (infrakit-compat.md 1.3, 4.1, 4.2).
+"""
 
 import json
 import re
@@ -10,7 +15,7 @@ import msgspec
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
 
-# --- How Go's encoding/json writes text: what InfraKit hashed and stored, byte for byte.
+# --- Escaping
 
 _ESCAPED = re.compile(r'[<>&"\\\x00-\x1f\u2028\u2029\ud800-\udfff]')
 _ESCAPES = {'"': '\\"', "\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
@@ -22,17 +27,14 @@ def go_string(text: str) -> str:
 
 
 def go_escape(match: re.Match[str]) -> str:
-    """What stands for the one character that was matched."""
+    """The escape sequence for the matched character."""
     char = match[0]
     if "\ud800" <= char <= "\udfff":
         return "\ufffd"
     return _ESCAPES.get(char) or f"\\u{ord(char):04x}"
 
 
-# --- JSON as Go's encoding/json reads and writes it: lenient about names, strict about types, and with its error texts.
-#
-# Names of fields match without regard to case, unknown ones are passed over, the last of a repeated one wins, and what
-# is absent or null is the zero value (infrakit-compat.md 1.3). Raw values keep their spelling.
+# --- Reading and writing values
 
 UNSIGNED_MAX = 2**64 - 1
 """Go's uint on every machine that runs Docker."""
@@ -55,14 +57,14 @@ _KINDS = {b"{": "object", b"[": "array", b'"': "string", b"t": "bool", b"f": "bo
 
 
 class GoDecodeError(ValueError):
-    """What Go would not have read; its text is Go's where scripts may see it."""
+    """Input that Go would reject. Messages that scripts may see match Go's."""
 
 
 class GoTypeError(GoDecodeError):
-    """JSON of another type than what is to hold it."""
+    """A JSON value of the wrong type."""
 
     def __init__(self, raw: RawJson, place: str, kind: str) -> None:
-        """place: `Request.Spec.ID`, empty for a value by itself; kind: the type that Go would have wanted."""
+        """`place` is a field such as `Request.Spec.ID`, or empty at the top level. `kind` is the expected Go type."""
         found = kind_of(raw)
         told = f"number {raw[:40].decode()}" if found == "number" and kind == "uint" else found
         where = f"struct field {place}" if place else "value"
@@ -70,10 +72,10 @@ class GoTypeError(GoDecodeError):
 
 
 def first_value(body: bytes) -> RawJson:
-    """The first JSON value of a body, without white space around it; what follows is not looked at, as Go's Decoder.
+    """The first JSON value of a body, trimmed. Like Go's Decoder, this ignores trailing data.
 
-    Half surrogate pairs and bytes that are no UTF-8 become U+FFFD. GoDecodeError for what is no JSON, and for more
-    than some hundred levels.
+    Unpaired surrogates and invalid UTF-8 become U+FFFD. Raises GoDecodeError for invalid JSON, and for nesting deeper
+    than a few hundred levels.
     """
     body = _readable(body)
     try:
@@ -85,7 +87,7 @@ def first_value(body: bytes) -> RawJson:
 
 
 def _first(body: bytes) -> msgspec.Raw:
-    """Where something follows, msgspec tells the place, counted from 1, in words only."""
+    """msgspec reports the 1-based offset of trailing data only in its error message."""
     try:
         return _ANY.decode(body)
     except msgspec.DecodeError as error:
@@ -106,9 +108,7 @@ def _readable(body: bytes) -> bytes:
 
 
 def fields(raw: RawJson, names: tuple[str, ...], place: str = "") -> dict[str, RawJson]:
-    """Those of `names` that the object has; empty for null. Of a name that is repeated, however it is spelled, the last
-    one wins. GoTypeError for what is no object.
-    """
+    """The named fields of an object; empty for null. The last duplicate wins. GoTypeError for other types."""
     if raw == NULL:
         return {}
     sent, known = members(raw, place, "struct"), _by_fold(names)
@@ -119,7 +119,7 @@ def fields(raw: RawJson, names: tuple[str, ...], place: str = "") -> dict[str, R
 
 
 def _in_order(raw: RawJson, names: Collection[str]) -> list[str]:
-    """Those of `names` that the object has, each as often and where it stands: msgspec keeps the place of the first."""
+    """Every occurrence of `names` in the object, in order. msgspec keeps only the position of the first."""
     try:
         pairs = json.loads(raw, object_pairs_hook=list, parse_int=str, parse_float=str)
     except RecursionError as error:
@@ -128,7 +128,7 @@ def _in_order(raw: RawJson, names: Collection[str]) -> list[str]:
 
 
 def members(raw: RawJson, place: str, kind: str) -> Mapping[str, RawJson]:
-    """All of an object, by its names as written, the last of a repeated one; GoTypeError for what is no object."""
+    """All fields of an object, by their names as written. The last duplicate wins. GoTypeError for other types."""
     if kind_of(raw) != "object":
         raise GoTypeError(raw, place, kind)
     try:
@@ -147,7 +147,7 @@ def _fold(name: str) -> str:
 
 
 def kind_of(raw: RawJson) -> str:
-    """What Go's errors call the type of a value."""
+    """The type of a value, as Go's errors name it."""
     return _KINDS.get(raw[:1], "number")
 
 
@@ -206,7 +206,7 @@ def text_map(raw: RawJson | None, place: str = "") -> dict[str, str]:
 
 
 def written(raw: RawJson) -> RawJson:
-    """A raw value as Go puts it into what it writes: no white space, `<>&` escaped, all else as spelled."""
+    """A raw value as Go embeds it: without white space, with `<>&` escaped, and otherwise unchanged."""
     return _written(raw) if len(raw) <= 4096 else _compact(raw)
 
 
@@ -265,16 +265,14 @@ def _quoted(char: str) -> str:
     return f"\\x{number:02x}" if number < 0x80 else f"\\u{number:04x}" if number < 0x10000 else f"\\U{number:08x}"
 
 
-# --- Properties over InfraKit's wire, as Go reads them: those of another type are refused in its words, and null is the
-# zero value (infrakit-compat.md 1.3, 4.1, 4.2).
+# --- Plugin properties
 
 Decode = Callable[[RawJson | None, str], object]
-"""Reads a field, which may be absent; the text is how Go's errors call its place."""
+"""Decodes a field that may be absent. The string names the field in Go's errors."""
 
 
 def check_types(properties: RawJson, struct: str, kinds: Mapping[str, Decode]) -> None:
-    """InvalidError with Go's text for the first of these fields that has another type; `struct` is InfraKit's name of
-    what holds them."""
+    """Raise InvalidError with Go's text for the first field of a wrong type. `struct` names InfraKit's Go struct."""
     try:
         found = fields(properties, tuple(kinds))
         for name, decode in kinds.items():
@@ -284,14 +282,14 @@ def check_types(properties: RawJson, struct: str, kinds: Mapping[str, Decode]) -
 
 
 def without_nulls(properties: RawJson, zeros: Mapping[str, RawJson]) -> RawJson:
-    """The same object, to be read leniently: each null within one of these fields, a list or a map, is its zero value.
+    """Replace nulls inside the given list and map fields with zero values. The result must be read leniently.
 
-    What has another type stays as it is, for whoever reads it to refuse.
+    Fields of other types stay unchanged, for the reader to reject.
     """
     if not properties.count(NULL) or kind_of(properties) != "object":
         return properties
     found = fields(properties, tuple(zeros))
-    # Of a field that is written twice the last counts.
+    # Appending is enough, because the last duplicate wins.
     more = [b",%s:%s" % (string(name), _filled(raw, zeros[name])) for name, raw in found.items() if raw != NULL]
     return RawJson(properties.rstrip()[:-1] + b"".join(more) + b"}")
 

@@ -1,4 +1,4 @@
-"""Groups of machines as InfraKit writes them (infrakit-compat.md 1.3), with what skep adds, to `GroupSpec`."""
+"""The schema of a group, and its conversion to `GroupSpec`. Extends InfraKit's format (infrakit-compat.md 1.3)."""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -9,7 +9,7 @@ from pydantic import Field
 from skep.model.errors import Fault
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, Amount, GroupSpec, PluginRef, Updating, share
-from skep.specs.fields import COUNT_MAX, Image, Name, refusing, twice
+from skep.specs.fields import COUNT_MAX, Image, Name, twice, validated_by
 from skep.specs.schema import Properties, RawProperties
 from skep.specs.short_forms import name_fault
 from skep.specs.workload import amount_of, both_zero
@@ -26,7 +26,7 @@ def _logical_id_fault(text: str) -> str:
 
 
 def _plugin_fault(text: str) -> str:
-    """A plugin's name is that of its socket; one that serves several kinds is asked for one of them (`lookup/kind`)."""
+    """A plugin is named after its socket. `lookup/kind` selects one kind of a plugin that serves several."""
     lookup, slash, kind = text.partition("/")
     return name_fault(lookup) or (name_fault(kind) if slash else "")
 
@@ -36,14 +36,16 @@ Machines = Annotated[Amount, amount_of("machines")]
 
 
 class AllocationPart(Properties):
-    """`Properties.Allocation`: how many, or who."""
+    """`Properties.Allocation`: a size or a list of logical IDs."""
 
     size: Annotated[int, Field(ge=0, le=COUNT_MAX)] | None = None
-    logical_ids: Annotated[tuple[Annotated[str, refusing(_logical_id_fault)], ...], Field(max_length=COUNT_MAX)] = ()
+    logical_ids: Annotated[
+        tuple[Annotated[str, validated_by(_logical_id_fault)], ...], Field(max_length=COUNT_MAX)
+    ] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        """Exactly one is meant; InfraKit itself writes `Size: 0` beside LogicalIDs, and null for none."""
+        """Require exactly one. InfraKit writes the unused one as `Size: 0` or `LogicalIDs: null`."""
         ids = given.get("LogicalIDs")
         if ids and given.get("Size"):
             yield Fault("takes only one of Size and LogicalIDs")
@@ -55,12 +57,12 @@ class AllocationPart(Properties):
 class PluginPart(Properties):
     """A plugin by name, and properties that only it understands."""
 
-    plugin: Annotated[str, refusing(_plugin_fault)]
+    plugin: Annotated[str, validated_by(_plugin_fault)]
     properties: RawProperties = "null"
 
 
 class UpdatingPart(Properties):
-    """`Properties.Updating`: how far a roll may stray from the size."""
+    """`Properties.Updating`: how far a rollout may go above or below the size."""
 
     max_surge: Machines | None = None
     max_unavailable: Machines | None = None
@@ -92,7 +94,7 @@ class GroupPart(Properties):
 
 
 class GroupDocument(Properties):
-    """A group as it is written."""
+    """A group in a spec file."""
 
     kind: Literal["group"] = "group"
     id: Name
@@ -116,9 +118,9 @@ def _plugin(part: PluginPart) -> PluginRef:
 
 
 def resolve_updating(surge: Amount | None, unavailable: Amount | None, count: int) -> Updating:
-    """In members: surge rounded up, unavailable down (semantics.md W41).
+    """Convert percentages to machines. Surge rounds up and unavailable rounds down (semantics.md W41).
 
-    Where both come to 0, one may be missing: Kubernetes' ResolveFenceposts, and the same for `MaxSurge: 0` alone.
+    If the surge is 0, at least one machine may be unavailable, as in Kubernetes' ResolveFenceposts.
     """
     max_surge = None if surge is None else share(surge, count, up=True)
     max_unavailable = None if unavailable is None else share(unavailable, count, up=False)

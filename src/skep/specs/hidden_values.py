@@ -1,4 +1,4 @@
-"""Values that only people who may change a spec can read: the form in which viewers see them, refused as input."""
+"""Replaces sensitive spec values with hashes for viewers, and rejects these hashes as input."""
 
 import json
 import re
@@ -24,8 +24,8 @@ _SECRET_TEXT = re.compile(
     r"|\"(Init|user_?data|custom_?data)\":|://[^/@\s\"]*:[^/@\s\"]+@",
     re.I,
 )
-"""`--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, and a URL with a login. One
-that is hidden in vain does less harm than one that is told."""
+"""`--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, and a URL with a login. Errs on the side of
+hiding."""
 
 _Json = None | bool | str | list["_Json"] | dict[str, "_Json"]
 """JSON whose numbers are kept as they were written."""
@@ -88,7 +88,7 @@ def _mapped(value: _Json, hide: Callable[[str], str]) -> _Json:
 
 
 def hidden_faults(parsed: ParsedSpec) -> tuple[Fault, ...]:
-    """A fault for each value that is the hidden form of one: stored, it would take the place of the real value."""
+    """A fault for each hashed value. Storing the hash would overwrite the real value."""
     return tuple(
         Fault(
             "is the hash that viewers see in place of a hidden value: write the real value, or run `inspect` "
@@ -103,7 +103,7 @@ def hidden_faults(parsed: ParsedSpec) -> tuple[Fault, ...]:
 
 
 def _texts(spec: Spec) -> Iterator[tuple[str, str]]:
-    """All that `hidden_text` would hide, with its path."""
+    """The path and value of each string that `hidden_text` may hide."""
     if isinstance(spec, GroupSpec):
         yield from _leaves(_read(spec.instance.properties), "Properties.Instance.Properties")
         yield from _leaves(_read(spec.flavor.properties), "Properties.Flavor.Properties")

@@ -1,4 +1,7 @@
-"""JSON with line numbers, and the document tree."""
+"""Reads JSON into a document tree that keeps line numbers and the spelling of numbers and strings.
+
+A file may contain several documents. The YAML reader builds the same tree.
+"""
 
 import json
 import re
@@ -11,7 +14,7 @@ from typing import NewType
 from skep.model.errors import Fault
 from skep.model.json import Json, RawJson
 
-# --- Documents as trees that remember their lines and their spelling; JSON and YAML are read into the same tree.
+# --- The document tree
 
 DEPTH_MAX = 64
 """Levels in a document. The deepest InfraKit example has 9; walking a tree of this depth by recursion is safe."""
@@ -20,13 +23,13 @@ NODES_MAX = 100_000
 """Values in one file: ten groups of the largest size fit."""
 
 TEXT_MAX = 1024 * 1024
-"""Characters in one file: what the values allowed by NODES_MAX need. JSON of this length takes half a second."""
+"""Characters in one file: enough for NODES_MAX values. Parsing this much JSON takes half a second."""
 
 KEY_MAX = 1024
-"""Characters in one key: faults below it repeat it. No engine or plugin has names of a tenth of that."""
+"""Characters in one key. Every fault below a key repeats it. Real names are ten times shorter."""
 
 REPEATED_MAX = 100
-"""Keys that are written twice before the rest of a file is not read: each is a fault with a path of its own."""
+"""Duplicate keys after which parsing stops. Each one produces a fault."""
 
 NUMBER_MAX = 400
 """Characters in one number: the longest float64 written without an exponent has 309 digits before the point."""
@@ -35,7 +38,7 @@ INTEGER = re.compile(r"-?(?:0|[1-9][0-9]*)")
 
 
 class Shape(StrEnum):
-    """What a value is, in the words of a fault."""
+    """The type of a value, as error messages name it."""
 
     NULL = "null"
     BOOL = "true or false"
@@ -69,7 +72,7 @@ class Field:
 
 @dataclass(slots=True)
 class Reading:
-    """What a reader has made of one file so far; the faults carry no file name yet."""
+    """The documents and faults found in one file so far. The faults have no file name yet."""
 
     documents: list[Node] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
@@ -87,7 +90,7 @@ class UnreadableError(Exception):
 
 
 def number_fault(text: str) -> str:
-    """Why the JSON number `text` can't be taken; empty when it can. InfraKit reads all numbers as float64."""
+    """The error in a JSON number, or an empty string. InfraKit reads all numbers as float64."""
     if len(text) > NUMBER_MAX:
         return f"a number may have at most {NUMBER_MAX} characters"
     if abs(float(text)) == float("inf"):
@@ -96,7 +99,7 @@ def number_fault(text: str) -> str:
 
 
 def string_fault(string: str) -> str:
-    """Why a string can't be taken; empty when it can."""
+    """The error in a string value, or an empty string."""
     if "\0" in string:
         return "the character \\u0000 is not allowed"
     if not string.isascii() and any("\ud800" <= char <= "\udfff" for char in string):
@@ -111,7 +114,7 @@ class Repeats:
         self._count = 0
 
     def add(self, fields: Sequence[Field]) -> None:
-        """UnreadableError when it is enough."""
+        """Raises UnreadableError above REPEATED_MAX."""
         repeated = len(fields) - len({item.name for item in fields})
         self._count += repeated
         if repeated and self._count > REPEATED_MAX:
@@ -119,7 +122,7 @@ class Repeats:
 
 
 def scalar_fault(node: Node) -> str:
-    """Why a number or string can't be taken; empty when it can."""
+    """The error in a number or string, or an empty string."""
     return number_fault(node.text) if node.shape is Shape.NUMBER else string_fault(node.string)
 
 
@@ -137,7 +140,7 @@ def _text(node: Node) -> str:
 
 
 def value(node: Node) -> Json:
-    """The plain value; lists become tuples, and of keys that are written twice the last counts."""
+    """The Python value. Lists become tuples, and the last duplicate key wins."""
     match node.shape:
         case Shape.OBJECT:
             return {item.name: value(item.node) for item in node.fields}
@@ -167,22 +170,22 @@ def under(path: str, part: str | int) -> Path:
 
 
 class Lines:
-    """Finds the lines of paths in one tree; what it has looked through it remembers, since faults come in thousands."""
+    """Finds the line of a path in a tree. Lookups are cached, because a file can have thousands of faults."""
 
     def __init__(self, root: Node) -> None:
         self._root = root
         self._children: dict[int, dict[str, tuple[int, Node]]] = {}
 
     def of(self, path: str) -> int:
-        """The line of what `path` names, or of the innermost part of it that is written. Case does not matter."""
+        """The line of a path, or of its closest parent in the file. Ignores case."""
         node, line, rest = self._root, self._root.line, path.casefold()
         while found := self._step(node, rest):
             line, node, rest = found
         return line
 
     def _step(self, node: Node, path: str) -> tuple[int, Node, str] | None:
-        """Line and node of the child that `path` begins with, and the rest of it. A label's key may have dots of its
-        own: the longest name counts."""
+        """The line and node of the first child in `path`, and the remaining path. Label names may contain dots, so the
+        longest match wins."""
         children = self._named(node)
         for end in reversed(ends(path)):
             if child := children.get(path[:end]):
@@ -190,7 +193,7 @@ class Lines:
         return None
 
     def _named(self, node: Node) -> dict[str, tuple[int, Node]]:
-        """Names as a path spells them; of a key that is written twice the first counts."""
+        """The children by path component. The first duplicate key wins."""
         if id(node) not in self._children:
             named = {f"[{index}]": (item.line, item) for index, item in enumerate(node.items)}
             for item in node.fields:
@@ -200,21 +203,21 @@ class Lines:
 
 
 def ends(path: str) -> list[int]:
-    """Where a name at the start of `path` may end, in order."""
+    """The positions at which the first name in `path` may end, in order."""
     return [index for index in range(1, len(path)) if path[index] in ".["] + [len(path)] * bool(path)
 
 
-# --- JSON text to trees: line numbers for faults, the spelling of numbers and strings kept, several documents in a row.
+# --- The JSON parser
 
 _SPACE = re.compile(r"[ \t\r\n]*")
 _BETWEEN = re.compile(r"(?:[ \t\r\n]+|(?m:^---[ \t\r]*$))*")
 _STRING = re.compile(r'"[^"\\\x00-\x1f]*(?:\\.[^"\\\x00-\x1f]*)*"')
-_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
+JSON_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
 _WORDS = {"null": Shape.NULL, "true": Shape.BOOL, "false": Shape.BOOL}
 
 
 def read_json(text: str) -> Reading:
-    """All documents of `text`; what follows a mistake of syntax is not read."""
+    """Read all documents of `text`, up to the first syntax error."""
     reading = Reading()
     try:
         _Reader(text, reading).documents()
@@ -275,7 +278,7 @@ class _Reader:
         if char == '"':
             text, string = self._string()
             return Node(Shape.STRING, line, text, string)
-        if match := _NUMBER.match(self._text, self._at):
+        if match := JSON_NUMBER.match(self._text, self._at):
             self._at = match.end()
             if fault := number_fault(match[0]):
                 self._reading.fault(fault, line)
@@ -324,7 +327,7 @@ class _Reader:
         return self._text[self._at : self._at + 1]
 
     def _skip(self, pattern: re.Pattern[str]) -> bool:
-        """Step over what `pattern` matches; False at the end of the text."""
+        """Skip a match of `pattern`. Returns False at the end of the text."""
         if match := pattern.match(self._text, self._at):
             self._at = match.end()
         return self._at < len(self._text)

@@ -1,11 +1,11 @@
-"""Files as people write them to specs: the border where all faults are found, before anything is done."""
+"""Parses JSON and YAML files into specs, and collects all errors before anything is applied."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind, Spec
-from skep.specs.fields import doubtful_modes
+from skep.specs.fields import ambiguous_modes
 from skep.specs.group import GroupDocument
 from skep.specs.json_reader import TEXT_MAX, Lines, Node, Reading, Shape, read_json
 from skep.specs.schema import bind
@@ -13,9 +13,9 @@ from skep.specs.workload import WorkloadDocument
 from skep.specs.yaml_reader import read_yaml
 
 DOCUMENTS_MAX = 1_000
-"""Documents in one apply. Each is a key that is written and worked on; far more than one controller is meant for."""
+"""Documents per apply. Each one costs a write and a reconcile."""
 
-_TELLING = {"group": frozenset({"id", "properties"}), "workload": frozenset({"name", "image", "count"})}
+_FIELDS_BY_KIND = {"group": frozenset({"id", "properties"}), "workload": frozenset({"name", "image", "count"})}
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,7 +28,7 @@ class ParsedSpec:
     _lines: Lines = field(repr=False, compare=False)
 
     def line_of(self, path: str) -> int:
-        """The line of what `path` names (`Properties.Allocation.Size`), or of the innermost part that is there."""
+        """The line of a field such as `Properties.Allocation.Size`, or of its closest parent in the file."""
         return self._lines.of(path)
 
 
@@ -42,15 +42,16 @@ class SourceFile:
 
     @property
     def documents(self) -> int:
-        """How many specs it holds that could be read; 0 where it is not `prepared`."""
+        """The number of valid specs in the file; 0 until it is `prepared`."""
         return len(self._outcome.parsed) if self._outcome else 0
 
 
 @dataclass(frozen=True, slots=True)
 class _Outcome:
-    """What became of one file. `kinds`: which each of its documents is, and on which line, if it tells.
+    """The result of parsing one file.
 
-    doubts: faults of what is stored as it is and not taken any more.
+    `kinds`: the kind and line of each document whose kind is known.
+    `doubts`: faults in values that earlier releases accepted. They apply only to new input.
     """
 
     parsed: tuple[ParsedSpec, ...]
@@ -60,14 +61,15 @@ class _Outcome:
 
 
 def prepared(file: SourceFile) -> SourceFile:
-    """The same file, parsed already: `parse` and `read` are quick with it. For those who may not be held up."""
+    """The file with its parse result cached. Run it on a thread, so that `parse` and `read` do not block the loop."""
     return replace(file, _outcome=_outcome(file))
 
 
 def parse(files: Sequence[SourceFile], *, asked: bool = False) -> tuple[ParsedSpec, ...]:
-    """Every spec of every file, in order. InvalidError holds every fault of all of them; an empty result is none.
+    """All specs of the files, in order; possibly none. InvalidError lists all faults of all files.
 
-    `asked`: the specs are asked for. Else what an earlier release took is taken, as a file that only names keys has it.
+    Set `asked` if the specs will be applied. Without it, values that an earlier release accepted still pass, so that an
+    old file can name the objects to delete.
     """
     parsed, faults = _read_all(files, None, asked=asked)
     if faults:
@@ -76,9 +78,9 @@ def parse(files: Sequence[SourceFile], *, asked: bool = False) -> tuple[ParsedSp
 
 
 def read(files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[tuple[ParsedSpec, ...], tuple[Fault, ...]]:
-    """The specs that could be read, and every fault of the others: for those who find more faults in the former.
+    """The valid specs, and the faults of the invalid ones, for callers that validate further.
 
-    kind: the only one that the files may hold. What is of another is told of by both, whatever else is wrong with it.
+    If `kind` is given, each document of another kind gets an additional fault.
     """
     return _read_all(files, kind, asked=True)
 
@@ -100,7 +102,7 @@ def _read_all(
 
 
 def require_one(keys: Sequence[Key], if_generation: int | None) -> None:
-    """InvalidError where a condition on a generation comes with more than one key: each has generations of its own."""
+    """Raise InvalidError if `if_generation` is set without exactly one key. Generations are counted per object."""
     if if_generation is not None and len(keys) != 1:
         raise InvalidError(
             [Fault(f"requires exactly one group or workload, but the files contain {len(keys)}", "ifGeneration")]
@@ -121,7 +123,7 @@ def _outcome(file: SourceFile) -> _Outcome:
     in_order = sorted(faults, key=lambda fault: fault.line)
     kinds = [(_kind(node)[0], node.line) for node in documents if node.shape is Shape.OBJECT]
     told = tuple((kind, line) for kind, line in kinds if kind)
-    doubts = [fault for node in documents if _kind(node)[0] == "workload" for fault in doubtful_modes(node)]
+    doubts = [fault for node in documents if _kind(node)[0] == "workload" for fault in ambiguous_modes(node)]
     return _Outcome(tuple(parsed), _in(file, in_order), told, _in(file, doubts))
 
 
@@ -134,7 +136,7 @@ def _of_another_kind(file: SourceFile, told: str, line: int, kind: Kind | None) 
 
 
 def _read(file: SourceFile) -> Reading:
-    """The trees of a file: JSON by its name or first character, else YAML; YAML in flow style starts like JSON."""
+    """Read a file as JSON if its name or first character says so, otherwise as YAML. Flow YAML starts like JSON."""
     text = file.text.removeprefix("\ufeff")
     if len(text) > TEXT_MAX:
         return Reading(faults=[Fault(f"a file may have at most {TEXT_MAX} characters, not {len(text)}")])
@@ -150,7 +152,7 @@ def _read(file: SourceFile) -> Reading:
 
 
 def _likelier(as_json: Reading, as_yaml: Reading) -> Reading:
-    """What read further: quoted keys and a missing comma are JSON with a mistake, bare keys are YAML."""
+    """Choose the reader that got further: quoted keys and a missing comma are broken JSON, bare keys are YAML."""
     return as_yaml if not as_yaml.faults or _last_line(as_yaml) > _last_line(as_json) else as_json
 
 
@@ -159,7 +161,7 @@ def _last_line(reading: Reading) -> int:
 
 
 def _documents(reading: Reading) -> Iterator[Node]:
-    """A list of documents is as good as the documents in a row."""
+    """The documents of a file. A top-level list counts as several documents."""
     for document in reading.documents:
         if document.shape is Shape.LIST:
             yield from document.items
@@ -189,20 +191,20 @@ def spec_of(node: Node) -> Spec:
 
 
 def _kind(node: Node) -> tuple[str, Fault | None]:
-    """What a document is: as it says by Kind, else as its keys tell."""
+    """The kind of a document, from `Kind` or else inferred from its fields."""
     fields = {item.name.casefold(): item for item in node.fields}
     if (said := fields.get("kind")) and said.node.shape is not Shape.NULL:
-        if said.node.string in _TELLING:
+        if said.node.string in _FIELDS_BY_KIND:
             return said.node.string, None
         return "", Fault("must be group or workload", "Kind", line=said.line)
-    told = {kind: len(keys & fields.keys()) for kind, keys in _TELLING.items()}
+    told = {kind: len(keys & fields.keys()) for kind, keys in _FIELDS_BY_KIND.items()}
     if told["group"] != told["workload"]:
         return max(told, key=lambda kind: told[kind]), None
     return "", Fault("is neither a group (ID, Properties) nor a workload (Name, Image, Count)", line=node.line)
 
 
 def _repeated(parsed: Sequence[ParsedSpec]) -> Iterator[Fault]:
-    """One key, one document: which of two should win could only be guessed."""
+    """Report objects that are defined twice."""
     first: dict[Key, ParsedSpec] = {}
     for one in parsed:
         other = first.setdefault(one.spec.key, one)

@@ -17,12 +17,12 @@ HIDDEN = "[hidden]"
 
 _TOKEN = re.compile(r"SWMTKN-[\w.-]+")
 _SEPARATOR = re.compile(r"(?:&&|\|\||;;|[;|]|\s&)(?=\s|$)")
-"""Between commands of a line, as people write them."""
+"""Separates the commands of a line."""
 _BREAKS = re.compile(r"""[\s'"`=,;:()<>|&$\\{}]+""")
 """Characters at which a shell may cut a word, or that stand around it."""
 _SPLITS = re.compile(r"[`$&;|()<>\\]")
 _PLAIN = re.compile(r"[^A-Za-z]*|-.*|\.{0,2}/(usr|etc|var|bin|sbin|lib|opt|root|home|tmp|run|mnt|srv|dev|proc|sys)\b.*")
-"""Numbers and addresses, options, and paths of a usual system: an error is of no use without them."""
+"""Numbers, addresses, options and system paths. They stay visible, because errors are useless without them."""
 _SECRET_NAME = re.compile(r"pass|pwd|secret|token|key|cred|auth|bearer", re.IGNORECASE)
 _COMPLAINT = re.compile(r"(?<!\S)\S+(?=: (?:(?:command )?not found|No such file|Permission denied|bad variable name))")
 """The word that a shell could not run or open."""
@@ -82,7 +82,7 @@ def _is_path(word: str) -> bool:
 
 
 def _values(command: str) -> set[str]:
-    """Of one command: all that follows a name such as PASSWORD, what follows `=`, and words that a shell would cut."""
+    """Possible secrets in a command: words after a name such as PASSWORD or after `=`, and words a shell would cut."""
     found: set[str] = set()
     follows_secret = False
     for word in command.split():

@@ -1,4 +1,11 @@
-"""Binds a document to a schema and words the errors."""
+"""Validates a document tree against a pydantic schema, and reports every error with its path.
+
+Field names are case-insensitive, unknown fields are rejected and short forms are expanded. An error names the type of a
+wrong value, because the value may be a secret. Only fields with a fixed set of choices show the value.
+
+A plugin declares its properties as a `Properties` schema and calls `read` in its `validate`. The error paths are
+relative to those properties; the caller completes them with `prefixed`.
+"""
 
 import types
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -15,9 +22,9 @@ from skep.model.json import Json, RawJson
 from skep.specs.fields import ByteSize, Duration
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value
 
-# --- Pydantic's findings as faults: our paths and our words.
-#
-# What was written is described by its type: it may be a secret. Only where a closed list is asked for is it shown.
+__all__ = ["ByteSize", "Duration", "Opaque", "Properties", "RawProperties", "Short", "prefixed", "read"]
+
+# --- Error messages
 
 
 def faults_of(error: ValidationError) -> list[Fault]:
@@ -30,11 +37,11 @@ def _fault(details: ErrorDetails) -> Fault:
     for part in details["loc"]:
         if part != "[key]":
             path = under(path, part)
-    return Fault(worded(details), path)
+    return Fault(error_message(details), path)
 
 
-def worded(details: ErrorDetails) -> str:
-    """What pydantic found wrong with one value, as it goes on behind its path."""
+def error_message(details: ErrorDetails) -> str:
+    """The message for one pydantic error, to be printed after the path."""
     if words := _WANTED.get(details["type"]):
         return f"must be {words}, not {_found(details['input'])}{_hint(details)}"
     if make := _MESSAGES.get(details["type"]):
@@ -119,7 +126,7 @@ def listed(names: Sequence[str]) -> str:
     return " and ".join(part for part in (", ".join(names[:-1]), names[-1]) if part) if names else ""
 
 
-# --- A tree meets a pydantic model: names in any case, unknown ones refused, short forms expanded, every fault kept.
+# --- Binding a tree to a schema
 
 M = TypeVar("M", bound="Properties")
 
@@ -132,10 +139,10 @@ def documented(name: str) -> str:
 
 
 class Properties(BaseModel):
-    """What a plugin, or a document, may be told: strict, closed and frozen.
+    """Base class of schemas: strict types, no unknown fields, immutable.
 
-    Fields are written in snake_case and documented in PascalCase; lists are declared `tuple[X, ...]`,
-    maps `dict[str, X]`, opaque parts `RawProperties`. A field that is null counts as absent.
+    Fields are written in snake_case and documented in PascalCase. Declare lists as `tuple[X, ...]`, maps as `dict[str,
+    X]` and opaque parts as `RawProperties`. A null field counts as absent.
     """
 
     model_config: ClassVar[ConfigDict] = ConfigDict(
@@ -144,9 +151,9 @@ class Properties(BaseModel):
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        """Faults between fields, with paths from here on.
+        """Check rules that span several fields. Paths are relative to this object.
 
-        `given` has documented names; its values are not checked yet and may have any type.
+        `given` has documented names. Its values are not validated yet and may have any type.
         """
         yield from ()
 
@@ -158,33 +165,32 @@ class Opaque:
 
 @dataclass(frozen=True, slots=True)
 class Short:
-    """Marks a field that may also be written in another shape; `expand` gives the value in full.
+    """Marks a field that has a short form. `expand` returns the long form, or its argument if that is no short form.
 
-    `expand` raises ValueError, or InvalidError for several faults with paths from the field on; a value that
-    it does not know it returns as it is.
+    `expand` raises ValueError, or InvalidError for several faults with paths relative to the field.
     """
 
     expand: Callable[[Json], object]
 
 
 RawProperties = Annotated[str, Opaque()]
-"""A field that only somebody else understands: any JSON value, kept as the text that was written."""
+"""Any JSON value, kept as written for a plugin to read."""
 
 UNKNOWN_MAX = 100
-"""Fields of one object that are not known and are told one by one: guessing what was meant takes 0.2 ms for each."""
+"""Unknown fields that are reported individually per object. Each suggestion takes 0.2 ms."""
 
-ALIKE_MIN = 0.75
-"""How alike two names must be (difflib's ratio) to be a slip: `Nmae` is Name, `Targt` is not Restart."""
+SIMILARITY_MIN = 0.75
+"""Minimum difflib ratio for a suggestion: `Nmae` suggests Name, but `Targt` does not suggest Restart."""
 
 GUESSED_MAX = 40
-"""Characters of a field that it is worth guessing for."""
+"""Longer field names get no suggestion."""
 
 _NATIVE = {tuple: Shape.LIST, dict: Shape.OBJECT}
 
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """What a field's annotation asks of the tree."""
+    """The structure that a field's annotation declares: a nested schema, a collection or a scalar."""
 
     model: "type[Properties] | None" = None
     inner: "Form | None" = None
@@ -217,14 +223,13 @@ def _form(annotation: object, metadata: tuple[object, ...] = ()) -> Form:
 
 
 class _Unusable:
-    """Stands in for a value that already has its fault, so that list indices stay; no type check accepts it."""
+    """Placeholder for a value whose fault is already reported. Preserves list indices and fails every type check."""
 
 
 def bind(node: Node, model: type[M], *, lenient: bool = False) -> tuple[M | None, list[Fault]]:
-    """The typed value of a tree, or None and every fault with its path and, below `node`, its line.
+    """Validate a tree. Returns the typed value, or None and all faults with their paths and lines.
 
-    `lenient` reads as Go does (infrakit-compat.md 1.3): unknown fields are ignored, and of a key that is written twice
-    the last counts.
+    With `lenient`, unknown fields are ignored and the last duplicate key wins, as in Go (infrakit-compat.md 1.3).
     """
     binder = _Binder(lenient)
     data = binder.bind(_form(model), node, ROOT)
@@ -247,12 +252,12 @@ def _placed(fault: Fault, lines: Lines) -> Fault:
 
 
 def _below(path: str, known: set[str]) -> bool:
-    """Whether a fault of the same place, or of what holds it, is known: this one only follows from it."""
+    """Whether this path or one of its parents already has a fault."""
     return path in known or any(path[:end] in known for end in ends(path))
 
 
 class _Binder:
-    """Walks a tree beside the forms of a model and collects what pydantic can't know."""
+    """Converts a tree to pydantic's input, and collects the faults that pydantic cannot detect."""
 
     def __init__(self, lenient: bool) -> None:
         self._lenient = lenient
@@ -319,7 +324,7 @@ class _Binder:
                 self.faults.append(Fault(f"is written twice{place}", under(path, spelled(item.name)), "", item.line))
 
     def _distinct(self, node: Node, path: Path) -> None:
-        """Refuse a key that is written twice anywhere in a part that no model describes."""
+        """Report duplicate keys anywhere in a subtree that has no schema."""
         self._twice(node, path, lambda name: name)
         for item in node.fields:
             self._distinct(item.node, under(path, item.name))
@@ -333,7 +338,7 @@ def _alias(model: type[Properties], name: str) -> str:
 
 
 def _unknown(model: type[Properties], items: Sequence[Field], path: Path) -> list[Fault]:
-    """A fault for each field that the model does not have, up to what somebody can mend."""
+    """A fault for each unknown field, up to UNKNOWN_MAX."""
     aliases = {_alias(model, name).casefold(): _alias(model, name) for name in model.model_fields}
     faults = [_unknown_field(aliases, item, path) for item in items[:UNKNOWN_MAX]]
     if len(items) > UNKNOWN_MAX:
@@ -343,7 +348,7 @@ def _unknown(model: type[Properties], items: Sequence[Field], path: Path) -> lis
 
 
 def _unknown_field(aliases: Mapping[str, str], item: Field, path: Path) -> Fault:
-    close = get_close_matches(item.name.casefold(), aliases, 1, ALIKE_MIN) if len(item.name) <= GUESSED_MAX else []
+    close = get_close_matches(item.name.casefold(), aliases, 1, SIMILARITY_MIN) if len(item.name) <= GUESSED_MAX else []
     told = f"did you mean {aliases[close[0]]}?" if close else f"valid fields are {listed(tuple(aliases.values()))}"
     return Fault(f"unknown field; {told}", under(path, item.name), "", item.line)
 
@@ -354,10 +359,9 @@ def prefixed(
     file: str = "",
     line: Callable[[str], int] | int = 0,
 ) -> list[Fault]:
-    """The faults of a part as faults of the whole: `prefix` before each path, and where it is written.
+    """Prepend `prefix` to the path of each fault, and fill in a missing file or line.
 
-    `line` is one number, or what finds it from the whole path (`ParsedSpec.line_of`); lines and files that a
-    fault already has stay.
+    `line` is a number, or a function of the full path such as `ParsedSpec.line_of`.
     """
     return [_prefixed(fault, prefix, file, line) for fault in faults]
 
@@ -368,20 +372,15 @@ def _prefixed(fault: Fault, prefix: str, file: str, line: Callable[[str], int] |
     return Fault(fault.message, path, fault.file or file, fault.line or found)
 
 
-# --- A plugin's own Properties: read from the JSON that a spec holds for it, every fault at once with its path.
-#
-# A plugin describes what it takes as a `Properties` model and calls `read` in its `validate`. The paths of the faults
-# start at the plugin's properties; who knows where those stand in a document adds the rest with `prefixed`.
-
-__all__ = ["ByteSize", "Duration", "Opaque", "Properties", "RawProperties", "Short", "prefixed", "read"]
+# --- Plugin properties
 
 _NOTHING = Node(Shape.OBJECT, 0)
 
 
 def read(properties: RawJson, model: type[M], *, lenient: bool = False) -> M:
-    """The typed value of `properties`, null counting as an empty object. InvalidError has every fault.
+    """Validate a plugin's properties; null counts as an empty object. InvalidError lists all faults.
 
-    `lenient` is for what comes over InfraKit's wire: fields that are not known are ignored (infrakit-compat.md 1.3).
+    `lenient` ignores unknown fields, as InfraKit's protocol requires (infrakit-compat.md 1.3).
     """
     reading = read_json(properties.decode(errors="surrogateescape"))
     if reading.faults:

@@ -1,4 +1,8 @@
-"""Short forms."""
+"""Validates Docker's names and expands its short forms, such as `8080:80`.
+
+Each `*_fault` function returns an error message, or an empty string for a valid value. The expanding functions raise
+ValueError for invalid text.
+"""
 
 import re
 import shlex
@@ -7,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import Json
 
-# --- Names that Docker and Swarm have to accept: checked before anything is stored.
+# --- Names
 
 _NAME = re.compile(r"[a-zA-Z0-9](?:[-_.a-zA-Z0-9]*[a-zA-Z0-9])?")
 NAME_MAX = 63
@@ -23,7 +27,7 @@ _IMAGE = re.compile(
 """The grammar of distribution/reference, without its rule that 64 hex digits alone are an ID."""
 
 IMAGE_MAX = 400
-"""255 characters of name are the registry's limit; the rest are a tag of 128 and a digest, cut generously."""
+"""Registries allow 255 characters for the name. The rest leaves room for a tag or a digest."""
 
 _CONSTRAINT = re.compile(r"\s*([a-zA-Z_][-a-zA-Z0-9_.]*)\s*(==|!=)\s*(\S(?:.*\S)?)\s*")
 _CONSTRAINT_KEYS = re.compile(
@@ -36,7 +40,7 @@ VARIABLE = re.compile(r"[^=\0]+")
 
 
 def name_fault(name: str) -> str:
-    """Why `name` can be no group's or workload's; empty when it can."""
+    """Validate the name of a group or workload."""
     if not name:
         return "must not be empty"
     if len(name) > NAME_MAX:
@@ -47,7 +51,7 @@ def name_fault(name: str) -> str:
 
 
 def image_fault(image: str) -> str:
-    """Why `image` is no image reference; empty when it is one."""
+    """Validate an image reference."""
     if not image:
         return "must not be empty"
     if len(image) > IMAGE_MAX:
@@ -60,7 +64,7 @@ def image_fault(image: str) -> str:
 
 
 def constraint_fault(constraint: str) -> str:
-    """Why SwarmKit would refuse `constraint`; empty when it would not."""
+    """Validate a placement constraint by SwarmKit's rules."""
     match = _CONSTRAINT.fullmatch(constraint)
     if match is None:
         return "must look like node.role==worker or node.labels.zone!=a"
@@ -75,7 +79,7 @@ def constraint_fault(constraint: str) -> str:
 
 
 def label_fault(name: str) -> str:
-    """Why `name` can be no label of a workload; empty when it can."""
+    """Validate the name of a workload's label."""
     if not name:
         return "a label needs a name"
     if name.startswith(_LABELS_OF_OTHERS[0]) or name == _LABEL_OF_STATE:
@@ -86,17 +90,17 @@ def label_fault(name: str) -> str:
 
 
 def duplicates(values: tuple[object, ...]) -> Iterator[tuple[int, int]]:
-    """(index, first index) of each value that was there before; only strings are compared."""
+    """The index of each repeated string, and the index of its first occurrence."""
     seen: dict[object, int] = {}
     for index, value in enumerate(values):
         if isinstance(value, str) and seen.setdefault(value, index) != index:
             yield index, seen[value]
 
 
-# --- Short forms that Docker's users know, written out; each raises ValueError for what it can't read.
+# --- Short forms
 
 LINE_MAX = 16 * 1024
-"""Characters that are split as a shell would: the time it takes grows with the square of a word's length."""
+"""The longest command that is split into words. The time is quadratic in the length of a word."""
 
 _PORT = re.compile(r"(?:([0-9]{1,5}):)?([0-9]{1,5})(?:/(tcp|udp|sctp))?")
 _MOUNT_FLAGS = {"ro": True, "rw": False}
@@ -151,7 +155,7 @@ def restart(given: Json) -> object:
 
 
 def health_test(given: Json) -> object:
-    """A line for the container's shell, or NONE as in a Dockerfile, which takes it in small letters too."""
+    """A shell command, or NONE in upper or lower case, as in a Dockerfile."""
     if not isinstance(given, str):
         return given
     return ("NONE",) if given.strip().upper() == "NONE" else ("CMD-SHELL", given)

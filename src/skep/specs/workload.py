@@ -1,4 +1,7 @@
-"""Schema of a workload."""
+"""The schema of a workload, and its conversion to `WorkloadSpec`.
+
+The order of a schema's fields is their order in the stored JSON. Do not reorder existing fields.
+"""
 
 import re
 from collections.abc import Iterator, Mapping
@@ -21,7 +24,7 @@ from skep.model.spec import (
     WorkloadSpec,
 )
 from skep.specs import short_forms
-from skep.specs.devices import DevicePart, GpusPart, device_in_full, gpus_in_full
+from skep.specs.devices import DevicePart, GpusPart, expand_device, expand_gpus
 from skep.specs.fields import (
     COUNT_MAX,
     OCTAL,
@@ -31,14 +34,14 @@ from skep.specs.fields import (
     Name,
     duration_s,
     objects,
-    refusing,
     size_bytes,
     twice,
+    validated_by,
 )
 from skep.specs.schema import Properties, Short
 from skep.specs.short_forms import VARIABLE, constraint_fault, label_fault
 
-# --- `Updating` of groups and workloads: how far a roll may stray from the count, and how fast it goes.
+# --- Rollout settings
 
 _PERCENT = re.compile(r"(100|[1-9]?[0-9])%")
 _NONE = (0, "0%")
@@ -47,7 +50,7 @@ PROGRESS_DEADLINE_S = Rolling().progress_deadline_s
 
 
 def amount_of(what: str) -> BeforeValidator:
-    """A validator for a number of `what`, or a percentage of how many there shall be."""
+    """A validator for a number of `what`, or a percentage of the desired count."""
 
     def check(given: object) -> object:
         if isinstance(given, bool) or not isinstance(given, int | str):
@@ -62,7 +65,7 @@ def amount_of(what: str) -> BeforeValidator:
 
 
 def both_zero(given: Mapping[str, object]) -> Iterator[Fault]:
-    """The fault of a roll that could never replace anything."""
+    """Reject limits under which a rollout could never replace a member."""
     if given.get("MaxSurge") in _NONE and given.get("MaxUnavailable") in _NONE:
         yield Fault("MaxSurge and MaxUnavailable can't both be 0: nothing could ever be replaced")
 
@@ -100,7 +103,7 @@ class RollingPart(Properties):
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        """What has to be ready for longer than a roll may stand still would always be late."""
+        """With a MinReady of ProgressDeadline or more, every rollout would miss its deadline."""
         yield from both_zero(given)
         ready_s, deadline_s = _seconds(given, "MinReady", 0.0), _seconds(given, "ProgressDeadline", PROGRESS_DEADLINE_S)
         if 0 < deadline_s <= ready_s:
@@ -118,7 +121,7 @@ class RollingPart(Properties):
 
 
 def _seconds(given: Mapping[str, object], field: str, default_s: float) -> float:
-    """What is no duration at all has a fault of its own."""
+    """An invalid duration counts as the default. Its own validator reports it."""
     try:
         read = duration_s(given.get(field, default_s))
     except ValueError:
@@ -127,13 +130,13 @@ def _seconds(given: Mapping[str, object], field: str, default_s: float) -> float
 
 
 def faults_of_jobs(updating: object) -> Iterator[Fault]:
-    """A job serves nobody: what failed of it is told as such, and there is nothing that could go on in its place."""
+    """A job serves no traffic, so a pause or rollback has nothing to protect. Its failures are only reported."""
     if isinstance(updating, Mapping) and updating.get("FailureAction", "continue") != "continue":
         yield Fault("must be continue for a job (Restart never)", "Updating.FailureAction")
 
 
 def faults_of_global(updating: object) -> Iterator[Fault]:
-    """With `Mode: global` an engine has one container and room for no other."""
+    """With `Mode: global`, an engine never runs a second replica, not even during a rollout."""
     if not isinstance(updating, Mapping):
         return
     if updating.get("MaxSurge", 0) not in _NONE:
@@ -142,7 +145,7 @@ def faults_of_global(updating: object) -> Iterator[Fault]:
         yield Fault("must be at least 1 with Mode global: each node runs one replica", "Updating.MaxUnavailable")
 
 
-# --- Workloads, as /submit takes them and with what a Swarm service has besides, to `WorkloadSpec`.
+# --- The workload and its parts
 
 MEMORY_MIN = 4 * 1024 * 1024
 """SwarmKit refuses a smaller limit or reservation (validateResources)."""
@@ -159,17 +162,17 @@ NANO = 1_000_000_000
 """Nano-CPUs of one core: the engine's unit."""
 
 DURATION_MIN_S = 0.001
-"""The engine refuses a shorter time in a health check, 0 aside (its default)."""
+"""The shortest health check duration that the engine accepts. 0 selects its default."""
 
 RESTARTS_MAX = 10_000
-"""At the longest back-off of five minutes that is a month of trying; without end is 0."""
+"""A month of attempts at the longest back-off of five minutes. 0 means unlimited."""
 
 RESTART_WINDOW_S = Restart().window_s
 WINDOW_MIN_S = 1.0
-"""A container that runs for less has not run."""
+"""A shorter run does not count as a successful start."""
 
 FILE_MODE = 0o444
-"""What secrets and configs are without a Mode: readable for all, as docker's own."""
+"""The default mode of secrets and configs: world-readable, as in Docker."""
 
 
 def _path_fault(path: str) -> str:
@@ -189,7 +192,7 @@ def _network_fault(name: str) -> str:
 
 
 def _at_least(least: float, shown: str, *, or_zero: bool = True) -> AfterValidator:
-    """A validator that refuses what is smaller than `least`; 0 is let through where it means none."""
+    """A validator for a minimum. With `or_zero`, it also accepts 0, which means unset."""
 
     def check(amount: float) -> float:
         if amount < least and not (or_zero and amount == 0):
@@ -211,7 +214,7 @@ Words = Annotated[tuple[str, ...], Short(short_forms.words)]
 Cpus = Annotated[float, Field(ge=0, le=CPUS_MAX), _at_least(CPUS_MIN, f"{CPUS_MIN:g}")]
 Memory = Annotated[ByteSize, _at_least(MEMORY_MIN, "4MiB")]
 CheckTime = Annotated[Duration, _at_least(DURATION_MIN_S, "1ms")]
-Label = Annotated[str, refusing(label_fault)]
+Label = Annotated[str, validated_by(label_fault)]
 
 
 class PortPart(Properties):
@@ -230,7 +233,7 @@ class MountPart(Properties):
     """An entry of `Mounts`."""
 
     type: Literal["volume", "bind", "tmpfs"] | None = None
-    target: Annotated[str, refusing(_path_fault)]
+    target: Annotated[str, validated_by(_path_fault)]
     source: str = ""
     read_only: bool = False
 
@@ -258,7 +261,7 @@ def _source_faults(type_: object, source: str) -> Iterator[Fault]:
 
 
 class LimitsPart(Properties):
-    """`Resources.Limits`: what the container may use at most."""
+    """`Resources.Limits`: the most that a container may use."""
 
     cpus: Cpus = 0.0
     memory: Memory = 0
@@ -266,7 +269,7 @@ class LimitsPart(Properties):
 
 
 class ReservationsPart(Properties):
-    """`Resources.Reservations`: what a node must have free for it."""
+    """`Resources.Reservations`: the capacity that a node must have free."""
 
     cpus: Cpus = 0.0
     memory: Memory = 0
@@ -289,7 +292,7 @@ class ResourcesPart(Properties):
 
 
 class HealthCheckPart(Properties):
-    """`HealthCheck`, as Docker knows it."""
+    """`HealthCheck`, as in Docker."""
 
     test: Annotated[tuple[str, ...], Short(short_forms.health_test)]
     interval: CheckTime = 0.0
@@ -322,8 +325,8 @@ class FilePart(Properties):
 
     source: Annotated[str, Field(min_length=1)]
     target: str = ""
-    uid: Annotated[str, refusing(_id_fault)] = "0"
-    gid: Annotated[str, refusing(_id_fault)] = "0"
+    uid: Annotated[str, validated_by(_id_fault)] = "0"
+    gid: Annotated[str, validated_by(_id_fault)] = "0"
     mode: Annotated[int, BeforeValidator(_octal), Field(ge=0, le=0o7777)] = FILE_MODE
 
     def spec(self) -> FileRef:
@@ -331,7 +334,7 @@ class FilePart(Properties):
 
 
 class RestartPart(Properties):
-    """`Restart`: whether and how often a container that ended is made anew."""
+    """`Restart`: whether and how often an exited container is replaced."""
 
     policy: Literal["always", "never"] = "always"
     max_attempts: Annotated[int, Field(ge=0, le=RESTARTS_MAX)] = 0
@@ -350,7 +353,7 @@ Files = tuple[Annotated[FilePart, Short(short_forms.file_ref)], ...]
 
 
 class WorkloadDocument(Properties):
-    """A workload as it is written."""
+    """A workload in a spec file."""
 
     kind: Literal["workload"] = "workload"
     name: Name
@@ -359,12 +362,12 @@ class WorkloadDocument(Properties):
     cluster: Name | None = None
     command: Words = ()
     args: Words = ()
-    env: Annotated[dict[Annotated[str, refusing(_variable_fault)], str], Short(short_forms.env)] = Field({})
+    env: Annotated[dict[Annotated[str, validated_by(_variable_fault)], str], Short(short_forms.env)] = Field({})
     labels: Annotated[dict[Label, str], Short(short_forms.labels)] = Field({})
     ports: tuple[Annotated[PortPart, Short(short_forms.port)], ...] = ()
     mounts: tuple[Annotated[MountPart, Short(short_forms.mount)], ...] = ()
-    networks: tuple[Annotated[str, refusing(_network_fault)], ...] = ()
-    constraints: tuple[Annotated[str, refusing(constraint_fault)], ...] = ()
+    networks: tuple[Annotated[str, validated_by(_network_fault)], ...] = ()
+    constraints: tuple[Annotated[str, validated_by(constraint_fault)], ...] = ()
     resources: ResourcesPart = ResourcesPart()
     health_check: HealthCheckPart | None = None
     stop_grace: Duration | None = None
@@ -375,8 +378,8 @@ class WorkloadDocument(Properties):
     restart: Annotated[RestartPart, Short(short_forms.restart)] = RestartPart()
     updating: RollingPart = RollingPart()
     privileged: bool = False
-    devices: tuple[Annotated[DevicePart, Short(device_in_full)], ...] = ()
-    gpus: Annotated[GpusPart | None, Short(gpus_in_full)] = None
+    devices: tuple[Annotated[DevicePart, Short(expand_device)], ...] = ()
+    gpus: Annotated[GpusPart | None, Short(expand_gpus)] = None
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -438,7 +441,7 @@ def _count_faults(given: Mapping[str, object]) -> Iterator[Fault]:
 
 
 def _published(port: Mapping[str, object]) -> str | None:
-    """What two ports may not share on one node."""
+    """The published port and its protocol, which must be unique."""
     published = port.get("Published")
     return f"{published}/{port.get('Protocol', 'tcp')}" if published else None
 

@@ -1,7 +1,7 @@
-"""YAML 1.2 text to trees: only what JSON can say, with line numbers; aliases are written out, tags refused.
+"""Reads the JSON-compatible subset of YAML 1.2 into document trees. Aliases are expanded and tags are rejected.
 
-ruamel.yaml gives the events; scalars are resolved here by the core schema of YAML 1.2, so that `yes` is a string
-and a number keeps the spelling that JSON allows.
+ruamel.yaml supplies the parser events. Scalars are resolved here by the YAML 1.2 core schema, so `yes` is a string and
+a number keeps its spelling if JSON allows it.
 """
 
 import json
@@ -25,6 +25,7 @@ from skep.model.errors import Fault
 from skep.specs.fields import OCTAL, is_file_mode
 from skep.specs.json_reader import (
     DEPTH_MAX,
+    JSON_NUMBER,
     KEY_MAX,
     Field,
     Node,
@@ -37,19 +38,18 @@ from skep.specs.json_reader import (
 )
 
 TEXT_MAX = 256 * 1024
-"""Characters in one YAML file. Of ordinary text ruamel reads 270 kB a second; a tag without an end takes 1.3 s at
-this length and grows with its square."""
+"""Characters in one YAML file. ruamel reads ordinary text at 270 kB/s. An unterminated tag takes quadratic time: 1.3 s
+at this length."""
 
 VALUES_MAX = 20_000
 """Values in one YAML file, aliases written out: two groups of the largest size fit, "billion laughs" do not.
 ruamel takes some 0.06 ms for each, so the densest file takes 1.3 s; JSON has room for more (NODES_MAX)."""
 
 SHOWN_MAX = 120
-"""Characters of what was written that a fault repeats."""
+"""Characters of input that an error message quotes."""
 
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
 _BOOL = {word: name for name in ("true", "false") for word in (name, name.capitalize(), name.upper())}
-_JSON_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
 _INTEGER = re.compile(r"[-+]?[0-9]+")
 _OCTAL = re.compile(r"0o[0-7]+")
 _HEXADECIMAL = re.compile(r"0x[0-9a-fA-F]+")
@@ -58,7 +58,7 @@ _NOT_FINITE = re.compile(r"[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN)")
 
 
 def read_yaml(text: str) -> Reading:
-    """All documents of `text`, empty ones left out; what follows a mistake of syntax is not read."""
+    """Read all non-empty documents of `text`, up to the first syntax error."""
     if len(text) > TEXT_MAX:
         return Reading(faults=[Fault(f"a YAML file may have at most {TEXT_MAX} characters, not {len(text)}")])
     reading = Reading()
@@ -79,7 +79,7 @@ class _Reader:
         self._repeats = Repeats()
         self._anchors: dict[str, Node] = {}
         self._keys: tuple[str, ...] = ()
-        """Those that lead to the value that is being read."""
+        """The keys that lead to the current value."""
 
     def documents(self) -> None:
         for event in self._events:
@@ -150,7 +150,7 @@ class _Reader:
 
     def _scalar(self, event: ScalarEvent, line: int) -> Node:
         text = str(event.value)
-        # The mode of a file is octal however it is written, so that nothing has to be guessed.
+        # A file mode with a leading 0 is always octal.
         is_octal = text.startswith("0") and OCTAL.fullmatch(text) is not None and is_file_mode(self._keys)
         try:
             node = _plain(text, line) if event.style is None and not is_octal else None
@@ -191,10 +191,10 @@ def _plain(text: str, line: int) -> Node | None:
 
 
 def _number(text: str, line: int) -> str:
-    """The number as JSON, as written wherever JSON has that spelling; empty for what is none."""
+    """The number as JSON, in its original spelling if possible. Empty if `text` is not a number."""
     if text[:1] not in "+-.0123456789":
         return ""
-    if _JSON_NUMBER.fullmatch(text):
+    if JSON_NUMBER.fullmatch(text):
         return text
     if _NOT_FINITE.fullmatch(text):
         raise UnreadableError(f"{text} is not a valid JSON number; for a string, put it in quotes", line)
@@ -219,7 +219,7 @@ def _line(event: Event) -> int:
 
 
 def _events(text: str) -> Iterator[Event]:
-    """The events of ruamel's parser, its errors in our words; its scanner looks ahead by 1,024 characters at most."""
+    """ruamel's parser events, with errors as UnreadableError. Its scanner looks ahead by at most 1,024 characters."""
     try:
         yield from YAML(typ="safe", pure=True).parse(text)
     except MarkedYAMLError as error:

@@ -1,4 +1,4 @@
-"""A state directory in one file, and back: a copy of the store, with the small files beside it in a table."""
+"""Backs up and restores a state directory. A backup is a copy of the SQLite store, plus a table of small files."""
 
 import os
 from collections.abc import Iterator, Sequence
@@ -14,22 +14,22 @@ from skep.store.state_dir import KEY_FILE, StateLock
 
 STORE = "skep.db"
 KEPT = (KEY_FILE, "skep.toml", "certs/**/*", "m/*.tags.json")
-"""Files that nobody could make again: keys, settings, certificates, and the tags that machines got later."""
+"""Files that cannot be recreated: keys, settings, certificates, and tags added to machines after creation."""
 RESTORED_DOCUMENT = "restored"
-"""Tells the next controller that what was under way is long over (control/records.py)."""
+"""Tells the next controller that the recorded pending actions are stale (controller/repository.py)."""
 
-_NOT_EMPTY_WITH = frozenset({"lock", "skep.toml"})
-"""What a state directory may hold and still be empty: who held it last, and the settings of a new one."""
+_IGNORED_FILES = frozenset({"lock", "skep.toml"})
+"""A state directory with only these files counts as empty."""
 _TABLE = "CREATE TABLE kept_file (path TEXT PRIMARY KEY NOT NULL, mode INTEGER NOT NULL, value BLOB NOT NULL) STRICT"
 _FORGET_CLUSTERS = """DELETE FROM document WHERE key LIKE 'cluster/%'
     AND 'spec/group/' || substr(key, length('cluster/') + 1) IN (SELECT key FROM document)"""
-"""Their managers tell which Swarm they are in now: it may have been formed after the backup."""
+"""A Swarm may have been initialised after the backup, so skep asks its managers again."""
 _MAGIC = b"SQLite format 3\0"
 
 
 @dataclass(frozen=True, slots=True)
 class Copied:
-    """What was backed up or restored: the file, and how many specs and other files are in it."""
+    """The result of a backup or restore: its destination, and the number of specs and other files."""
 
     path: Path
     specs: int
@@ -37,16 +37,16 @@ class Copied:
 
 
 def back_up(folder: Path, target: Path) -> Copied:
-    """Write a consistent copy of the state directory to `target` (0600), also while a server runs on it.
+    """Write a consistent copy of the state directory to `target` (0600), even while a server uses it.
 
-    NotFoundError where there is no state; RefusedError for a target that is something else than an earlier backup.
+    Raises NotFoundError if there is no state, and RefusedError if `target` exists and is not a backup.
     """
     check_library(apsw.sqlite_lib_version())
     store = folder / STORE
     if not store.is_file():
         raise NotFoundError(f"there is nothing to back up: {folder} contains no {STORE}; check --state-dir")
     _check_target(target, store)
-    with _told(f"can't back up {folder} to {target}"):
+    with _io_errors(f"can't back up {folder} to {target}"):
         draft = target.with_name(f".{target.name}.draft")
         try:
             with closing(_opened(store)) as source:
@@ -61,14 +61,14 @@ def back_up(folder: Path, target: Path) -> Copied:
 
 
 def restore(source: Path, folder: Path, *, force: bool = False) -> Copied:
-    """Put a backup into a state directory. With `force`, in place of what is there; machines' folders stay.
+    """Restore a backup into a state directory. `force` overwrites existing state, but keeps the machines' folders.
 
-    RefusedError: a server runs on it, it holds something, or `source` is no whole backup. Nothing was changed then.
+    Raises RefusedError and changes nothing if the directory is in use or not empty, or if the backup is invalid.
     """
     check_library(apsw.sqlite_lib_version())
     if not source.is_file():
         raise NotFoundError(f"there is no file {source}")
-    with _told(f"can't restore {source} to {folder}"):
+    with _io_errors(f"can't restore {source} to {folder}"):
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         lock = StateLock(folder)
         try:
@@ -101,14 +101,14 @@ def _check_target(target: Path, store: Path) -> None:
 
 
 def _check_empty(folder: Path, force: bool) -> None:
-    there = sorted({path.name for path in folder.iterdir()} - _NOT_EMPTY_WITH)
+    there = sorted({path.name for path in folder.iterdir()} - _IGNORED_FILES)
     if there and not force:
         named = ", ".join(there[:5]) + (f" and {len(there) - 5} more" if len(there) > 5 else "")
         raise RefusedError(f"{folder} is not empty ({named}): use --force to overwrite its state")
 
 
 def _unpacked(source: Path, draft: Path, folder: Path) -> Copied:
-    """The store of a backup as `draft`, and its other files in their places."""
+    """Extract the store to `draft`, and the other files to `folder`."""
     with closing(_checked(source)) as backup:
         copy_database(backup, draft)
     with closing(_opened(draft)) as copy:
@@ -127,7 +127,7 @@ def _unpacked(source: Path, draft: Path, folder: Path) -> Copied:
 
 
 def _checked(source: Path) -> apsw.Connection:
-    """RefusedError where it is damaged, or something else."""
+    """Open a backup. Raises RefusedError if the file is damaged, too new or not a backup."""
     connection = apsw.Connection(str(source), flags=apsw.SQLITE_OPEN_READONLY)
     try:
         (version,) = next(connection.execute("PRAGMA user_version"))
@@ -157,7 +157,7 @@ def _opened(path: Path) -> apsw.Connection:
 
 
 def _keep(copy: apsw.Connection, folder: Path) -> int:
-    """Put the small files into the copy; how many there are."""
+    """Add the small files to the copy, and return their number."""
     found = [path for pattern in KEPT for path in sorted(folder.glob(pattern)) if path.is_file()]
     copy.execute(_TABLE)
     for path in found:
@@ -167,7 +167,7 @@ def _keep(copy: apsw.Connection, folder: Path) -> int:
 
 
 def _kept(copy: apsw.Connection) -> Sequence[tuple[str, int, bytes]]:
-    """Only what a backup puts there: a file from elsewhere may name any path."""
+    """The files in a backup. Unexpected paths are skipped, because the backup is untrusted input."""
     if not list(copy.execute("SELECT 1 FROM sqlite_schema WHERE name = 'kept_file'")):
         return ()
     return [
@@ -194,7 +194,7 @@ def _count(copy: apsw.Connection) -> int:
 
 
 @contextmanager
-def _told(what: str) -> Iterator[None]:
+def _io_errors(what: str) -> Iterator[None]:
     try:
         yield
     except (apsw.Error, OSError) as error:

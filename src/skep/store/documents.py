@@ -1,6 +1,6 @@
-"""What is kept in the store, and how it is written down. Every document has a format (architecture.md).
+"""The documents in the store: their types, paths and versioned encoding.
 
-Times on the planner's clock are monotonic; they are written as wall time and come back as what is left of them.
+The planner uses monotonic time. Its times are stored as wall time and converted back on reading.
 """
 
 import math
@@ -20,28 +20,29 @@ from skep.specs.canonical import from_json, to_json
 
 FORMAT = 1
 TEXTS_MAX = 32_768
-"""Texts of specs whose meaning is remembered: those of 10,000 keys (the scale that this is measured at), and a few
-revisions of each."""
+"""Parsed specs in the cache: a few revisions each for 10,000 objects, the benchmarked scale."""
 
 RECORD_BYTES_MAX = 512 * 1024
-"""A record holds only what can't be observed again; a larger one is a bug. The largest that may be are those of a
-workload whose containers have all ended at once, a count of 200 bytes for each of `planning.restarts.COUNTS_MAX` slots
-and 150 for each of `planning.setbacks.SOURCES_MAX` engines, and of a group with 500 actions in flight (semantics.md
-W8): 280 KB, and 300 KB where slots have the longest names."""
+"""A record holds only state that cannot be observed again, so a larger one is a bug.
+
+The worst cases take 280 KB, or 300 KB with the longest slot names. One is a workload whose containers all exit at once:
+200 bytes for each of `planner.restarts.COUNTS_MAX` slots and 150 for each of `planner.placement.SOURCES_MAX` engines.
+The other is a group with 500 actions in flight (semantics.md W8).
+"""
 
 UNKNOWN = "unknown"
-"""The image, or the plugins, of a spec of which nothing can be read."""
+"""Placeholder for the image or plugins of an unreadable spec."""
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Who stopped the roll-outs of a key, when (wall time) and why (semantics.md W49).
+    """A pause of an object's rollouts: its author, wall time and reason (semantics.md W49).
 
-    Specs as canonical text, kept here since the history forgets: `begun`, the last that was being rolled out then, and
-    `settled`, the last that all members followed. `automatic`: skep did, since that roll-out had failed, and a newer
-    generation ends it (W47).
+    `begun` is the last spec whose rollout had started, and `settled` the last spec that all members ran. Both are
+    stored as canonical text, because the history is pruned.
+    `automatic`: skep paused a failed rollout. A newer generation ends such a pause (W47).
     """
 
     who: str
@@ -54,14 +55,14 @@ class Pause:
 
 @dataclass(frozen=True, slots=True)
 class SpecDocument:
-    """The accepted spec of a key. `uid` differs for every life of a name (semantics.md W22).
+    """The accepted spec of an object. `uid` changes when the name is deleted and reused (semantics.md W22).
 
-    `history` is newest first and begins with what is wanted now; control/retention.py says what is kept of it. `adopt`
-    and `cascade` are the user's word with it.
-    `lives`: uids of lives whose removal was not over when the name was taken again, newest first.
-    `paused`: newer templates wait until it is resumed; None while they are rolled out.
-    `resolve`: the newest generation that asked to look again at what the image's tag names (W40), 0 if none did.
-    `fault`: why what is stored can't be read, and what to do; empty in the store. `spec` is then what is known of it.
+    `history`: the retained revisions, newest first, starting with the current one.
+    `adopt`: the spec was applied with --adopt.
+    `lives`: uids of earlier objects that were still being deleted when the name was reused, newest first.
+    `paused`: set while rollouts are paused.
+    `resolve`: the newest generation that asked to resolve the image tag again, or 0 (W40).
+    `fault`: the error if the stored document is unreadable; `spec` is then a best guess. Always empty in the store.
     """
 
     key: Key
@@ -79,7 +80,7 @@ class SpecDocument:
 
 @dataclass(frozen=True, slots=True)
 class Followed:
-    """What a record says of revisions (model.state.Record); the rest of it is not read for that."""
+    """The revision fields of a `Record`, to read them without decoding the rest."""
 
     begun: int = 0
     settled: int = 0
@@ -95,7 +96,7 @@ class _Stored:
 
 @dataclass(frozen=True, slots=True)
 class _Fields:
-    """The same, of which nothing is known to be sound."""
+    """A stored document whose fields may be damaged."""
 
     body: dict[str, msgspec.Raw]
 
@@ -105,12 +106,12 @@ D = TypeVar("D", SpecDocument, Record)
 
 @lru_cache(maxsize=TEXTS_MAX)
 def spec_of(document: bytes) -> Spec:
-    """The spec that canonical text says. Every turn asks for that of its key, and it seldom changes."""
+    """Parse canonical text. Cached, because every reconcile needs its spec and specs rarely change."""
     return from_json(document)
 
 
 def first_spec(document: SpecDocument) -> Spec:
-    """The oldest one that is kept of this life of the name, and can be read."""
+    """The oldest readable spec in the history since the object was last deleted."""
     for revision in reversed([*takewhile(lambda revision: not revision.removed, document.history)]):
         with suppress(SkepError):
             return spec_of(revision.spec)
@@ -118,32 +119,32 @@ def first_spec(document: SpecDocument) -> Spec:
 
 
 def spec_path(key: Key) -> str:
-    """Where the accepted spec of a key is kept."""
+    """The store path of an accepted spec."""
     return f"spec/{key}"
 
 
 def freed_path(key: Key) -> str:
-    """Where the spec of a key that was freed is kept until it is applied again."""
+    """The store path of a freed object's spec, until it is applied again."""
     return f"freed/{key}"
 
 
 def record_path(key: Key) -> str:
-    """Where the record of a key is kept."""
+    """The store path of an object's record."""
     return f"record/{key}"
 
 
 def adopted_path(key: Key) -> str:
-    """Where it is kept which containers without labels of ours are a workload's; also while it is freed."""
+    """The store path of a workload's adopted containers, which lack skep's labels. Kept while the workload is freed."""
     return f"adopted/{key}"
 
 
 def cluster_path(name: str) -> str:
-    """Where what is known of a cluster is kept."""
+    """The store path of a cluster's state."""
     return f"cluster/{name}"
 
 
 def event_path(seq: int) -> str:
-    """Where an event is kept; the paths sort as the numbers do."""
+    """The store path of an event. Paths sort by event number."""
     return f"event/{seq:020d}"
 
 
@@ -162,22 +163,22 @@ def decode(kind: type[T], value: bytes) -> T:
                 "run the skep that wrote it, or a newer one"
             )
         return msgspec.json.decode(stored.body, type=kind)
-    except ValueError as error:  # msgspec's own, and text that is no UTF-8
+    except ValueError as error:  # msgspec's errors, and invalid UTF-8
         raise RefusedError(f"the store holds a document that can't be read: {error}") from error
 
 
 def decode_spec(key: Key, value: bytes) -> SpecDocument:
-    """The accepted spec of a key. Where it can't be read, `fault` says why, and the rest is what can be told of it:
-    whoever acts on other keys reckons with this one, and nobody acts on it."""
+    """Decode an accepted spec. An unreadable one is returned in part, with `fault` set. It is not reconciled, but other
+    objects still take it into account."""
     try:
         document = decode(SpecDocument, value)
         spec_of(document.spec)
     except SkepError as error:
-        return _in_part(key, value, error)
+        return _salvaged_spec(key, value, error)
     return document
 
 
-def _in_part(key: Key, value: bytes, error: SkepError) -> SpecDocument:
+def _salvaged_spec(key: Key, value: bytes, error: SkepError) -> SpecDocument:
     """`spec` is the newest revision that can be read."""
     known = salvaged(value, SpecDocument(key, "", 0, removed=False, spec=b"", history=()))
     history = readable(known.history)
@@ -194,20 +195,20 @@ def _in_part(key: Key, value: bytes, error: SkepError) -> SpecDocument:
 
 
 def _unknown(key: Key) -> bytes:
-    """A spec that says no more than the name."""
+    """A placeholder spec with only the name."""
     if key.kind is Kind.WORKLOAD:
         return to_json(WorkloadSpec(key.name, UNKNOWN, 0))
     return to_json(GroupSpec(key.name, Allocation(), PluginRef(UNKNOWN), PluginRef(UNKNOWN)))
 
 
 def is_unknown(document: SpecDocument) -> bool:
-    """Whether it is a group of which not even the plugins are known."""
+    """Whether the document is an unreadable group whose plugins are unknown."""
     spec = spec_of(document.spec) if document.fault else None
     return isinstance(spec, GroupSpec) and spec.instance.plugin == UNKNOWN
 
 
 def is_readable(spec: bytes) -> bool:
-    """Whether this is the text of a spec that today's rules take."""
+    """Whether the text is a valid spec under the current schema."""
     try:
         spec_of(spec)
     except SkepError:
@@ -216,21 +217,21 @@ def is_readable(spec: bytes) -> bool:
 
 
 def readable(history: Sequence[Revision]) -> tuple[Revision, ...]:
-    """Those revisions that can be gone back to; the others are forgotten with the next one."""
+    """The revisions that a rollback can use. The others are dropped with the next revision."""
     return tuple(r for r in history if is_readable(r.spec))
 
 
-def salvaged(value: bytes, nothing: D) -> D:
-    """`nothing` with those fields of a broken document that can be read, each by itself."""
+def salvaged(value: bytes, defaults: D) -> D:
+    """A copy of `defaults` with each field of a damaged document that can still be decoded."""
     try:
         body = msgspec.json.decode(value, type=_Fields).body
     except ValueError:
-        return nothing
+        return defaults
     found: dict[str, Any] = {}
-    for name, kind in get_type_hints(type(nothing)).items():
+    for name, kind in get_type_hints(type(defaults)).items():
         with suppress(ValueError):
             found |= {name: msgspec.json.decode(body[name], type=kind)} if name in body else {}
-    return replace(nothing, **found)
+    return replace(defaults, **found)
 
 
 def encode_record(record: Record, monotonic_s: float, wall_s: float) -> bytes:
@@ -242,22 +243,22 @@ def encode_record(record: Record, monotonic_s: float, wall_s: float) -> bytes:
 
 
 def decode_record(value: bytes, monotonic_s: float, wall_s: float, cap_s: float) -> Record:
-    """`cap_s` bounds what is left of any back-off, whatever the wall clock did meanwhile."""
-    return _taken_up(decode(Record, value), monotonic_s, wall_s, cap_s)
+    """Decode a record. `cap_s` limits the remaining back-off, in case the wall clock has jumped."""
+    return _to_monotonic(decode(Record, value), monotonic_s, wall_s, cap_s)
 
 
 def salvaged_record(key: Key, value: bytes, monotonic_s: float, wall_s: float, cap_s: float) -> Record:
-    """What can be told of a record that can't be read as a whole."""
-    return _taken_up(replace(salvaged(value, Record(key)), key=key), monotonic_s, wall_s, cap_s)
+    """The readable fields of a damaged record."""
+    return _to_monotonic(replace(salvaged(value, Record(key)), key=key), monotonic_s, wall_s, cap_s)
 
 
-def _taken_up(record: Record, monotonic_s: float, wall_s: float, cap_s: float) -> Record:
+def _to_monotonic(record: Record, monotonic_s: float, wall_s: float, cap_s: float) -> Record:
     bounded = _mapped(record, lambda f: replace(f, retry_s=min(f.retry_s, wall_s + cap_s)))
     return _shifted(bounded, monotonic_s - wall_s, now_s=monotonic_s)
 
 
 def _shifted(record: Record, by_s: float, now_s: float = math.inf) -> Record:
-    """Nothing failed and no progress was made later than `now_s`, whatever the wall clock did meanwhile."""
+    """Shift all times. Setbacks and progress are capped at `now_s`, in case the wall clock has jumped."""
     ledger = _mapped(record, lambda f: replace(f, retry_s=f.retry_s + by_s)).ledger
     setbacks = tuple(replace(s, at_s=tuple(min(now_s, at_s + by_s) for at_s in s.at_s)) for s in ledger.setbacks)
     progress = ledger.progress

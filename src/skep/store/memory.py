@@ -1,4 +1,4 @@
-"""In-memory store."""
+"""The in-memory store for tests and simulations, and the cache and write checks that all stores share."""
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Sequence
@@ -7,13 +7,11 @@ from threading import Lock
 from skep.model.errors import ConflictError, StaleTermError, UnavailableError
 from skep.ports import Versioned
 
-# --- What a store holds, in memory: a store with one writer need not ask the disk what it has written.
-
 
 class Mirror:
-    """Documents by key, and in the order of their keys. Safe for threads; each method is one step.
+    """A thread-safe cache of documents, sorted by key. A store with a single writer serves its reads from it.
 
-    Listings of 10,000 documents take 1 ms. A listing is the same object until one of its documents is written.
+    Listing 10,000 documents takes 1 ms. A listing stays the same object until one of its documents is written.
     """
 
     def __init__(self, documents: Iterable[Versioned] = ()) -> None:
@@ -26,7 +24,7 @@ class Mirror:
         return self._documents.get(key)
 
     def list(self, prefix: str) -> tuple[Versioned, ...]:
-        """All whose key starts with `prefix`, in byte order of their keys."""
+        """The documents whose key starts with `prefix`, in byte order of their keys."""
         with self._lock:
             if prefix not in self._listings:
                 self._listings[prefix] = self._listed(prefix)
@@ -45,7 +43,7 @@ class Mirror:
             self._forget_listings(document.key)
 
     def delete(self, key: str) -> None:
-        """A key that is not there is success."""
+        """Deleting a missing key succeeds."""
         with self._lock:
             if self._documents.pop(key, None) is not None:
                 del self._keys[bisect_left(self._keys, key)]
@@ -56,24 +54,18 @@ class Mirror:
             del self._listings[prefix]
 
 
-# --- When a write to a store is refused: the same rules and words for every store that is ours.
-
-
 def check_term(begun: int, term: int | None) -> None:
-    """StaleTermError when `term` is older than the one that has begun; None is not fenced."""
+    """Raise StaleTermError if `term` is older than the current term `begun`. None skips the check."""
     if term is not None and term < begun:
         raise StaleTermError(f"term {term} is over, term {begun} has begun: another controller has taken over")
 
 
 def check_version(key: str, stored: int, version: int | None) -> None:
-    """ConflictError when `stored` (0: not there) is not the version that was expected; None expects nothing."""
+    """Raise ConflictError unless `stored` (0 if missing) is the expected `version`. None skips the check."""
     if version is None or version == stored:
         return
     found = f"it has version {stored}" if stored else "it does not exist"
     raise ConflictError(f"{key} was expected {f'at version {version}' if version else 'not to exist'}, but {found}")
-
-
-# --- A store that forgets: for tests and simulations.
 
 
 class MemoryStore:

@@ -20,10 +20,10 @@ from skep.store.state_dir import StateLock, make_private
 T = TypeVar("T")
 
 LIBRARY_VERSION_MIN = (3, 51, 3)
-"""SQLite 3.51.3 mended the WAL-reset bug, which could corrupt a database; Debian 12's 3.40.1 has it."""
+"""SQLite 3.51.3 fixed the WAL-reset bug, which can corrupt a database. Debian 12's 3.40.1 has the bug."""
 
 BUSY_TIMEOUT_MS = 2_000
-"""Nobody else writes; somebody may look at the file with the sqlite3 tool for a moment."""
+"""skep is the only writer, but the sqlite3 tool may lock the file briefly."""
 
 MIGRATIONS = (
     """
@@ -37,7 +37,7 @@ MIGRATIONS = (
 
 @dataclass(slots=True, eq=False)
 class _Write:
-    """One write of `key`, None for the fence, and how it ended: `error` is None for success."""
+    """One write and its outcome. `key` is None for a write to the fence; `error` is None on success."""
 
     work: Callable[[apsw.Connection], int]
     key: str | None = None
@@ -46,7 +46,7 @@ class _Write:
     error: Exception | None = None
 
     def run(self, connection: apsw.Connection) -> None:
-        """A refusal is its answer, and keeps no other from being written."""
+        """Record a refusal instead of raising it, so that the rest of the batch is still written."""
         try:
             self.result, self.error = self.work(connection), None
         except SkepError as error:
@@ -59,19 +59,17 @@ class _Write:
 
 
 class SqliteStore:
-    """ports.Store in `path`, in WAL mode with synchronous=FULL: a commit that has returned is on the disk.
+    """Implements ports.Store in WAL mode with synchronous=FULL: a write is on disk when it returns.
 
-    All statements run on one thread of its own. `fence.writes` counts writes for ever, so no version comes twice.
-    Writes that wait while the thread is busy are committed together: the disk is waited for once. Nobody else writes,
-    so that what is read comes from memory, as it was committed last.
+    All statements run on one dedicated thread. `fence.writes` never resets, so versions are unique. Queued writes are
+    committed together, with one disk sync. There is no other writer, so reads come from a cache of the committed state.
     """
 
     def __init__(self, path: Path, chosen_with: str = "--state-dir") -> None:
-        """Open or create the file (0600, its folder 0700), and hold the folder until closed. `chosen_with` is
-        StateLock's.
+        """Open or create the file (0600, directory 0700), and lock the directory. For `chosen_with`, see StateLock.
 
-        RefusedError: another process holds it, another user owns it, or a newer skep wrote it. UnavailableError: the
-        disk says no.
+        Raises RefusedError if another process holds the lock, another user owns the store, or a newer skep wrote it.
+        Raises UnavailableError for I/O errors.
         """
         check_library(apsw.sqlite_lib_version())
         self._path = path
@@ -85,7 +83,7 @@ class SqliteStore:
         try:
             with _disk_errors(path):
                 self._connection = self._executor.submit(_open, path).result()
-                self._place = _place_of(path)
+                self._place = _file_identity(path)
                 self._mirror = Mirror(self._executor.submit(_documents, self._connection).result())
         except BaseException:
             self._release()
@@ -125,17 +123,17 @@ class SqliteStore:
         await self._write(_Write(work, key))
 
     def displaced(self) -> str:
-        """What became of the file while it was open, in words; empty where it is in its place."""
-        now = _place_of(self._path)
+        """An error message if the open file was removed or replaced, otherwise an empty string."""
+        now = _file_identity(self._path)
         if now == self._place:
             return ""
         return f"the state directory {self._path.parent} was {'replaced' if now else 'removed'} while skep was running"
 
     async def write_anew(self) -> bool:
-        """Put what the store holds where its file was removed from; False where something else is in that place."""
+        """Recreate the removed file from the open database. Returns False if another file has its path."""
 
         def work() -> bool:
-            if _place_of(self._path) is not None:
+            if _file_identity(self._path) is not None:
                 return False
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             copy_database(self._connection, self._path)
@@ -144,7 +142,7 @@ class SqliteStore:
         return await self._run(work)
 
     async def close(self) -> None:
-        """Finish what was begun, and let go of the folder. A second time is success."""
+        """Finish pending writes and unlock the directory. Idempotent."""
         if self._closed:
             return
         self._closed = True
@@ -154,19 +152,19 @@ class SqliteStore:
             self._release()
 
     async def _write(self, write: _Write) -> int:
-        """What its work gives, once it is on the disk. It checks before it changes anything."""
+        """Queue a write and return its result once it is on disk. Its work must check before it changes anything."""
         self._waiting.append(write)
         try:
             await self._run(self._commit_waiting)
         except BaseException:
-            with suppress(ValueError):  # nobody waits for it any more, unless it was begun
+            with suppress(ValueError):  # drop the write, unless it has already started
                 self._waiting.remove(write)
             raise
         with _disk_errors(self._path):
             return write.answer()
 
     def _commit_waiting(self) -> None:
-        """All that waits by now, in one transaction; where that fails, each in its own: only the guilty fail."""
+        """Commit all queued writes in one transaction. If that fails, retry each alone to isolate the failure."""
         together = []
         with suppress(IndexError):
             while True:
@@ -178,9 +176,9 @@ class SqliteStore:
         for write in together:
             try:
                 self._commit([write])
-            except Exception as error:  # raised to whoever wrote it; the others are written
+            except Exception as error:  # only this write's caller gets the error
                 write.error = error
-                self._look_again(write)
+                self._reload(write)
 
     def _commit(self, writes: Sequence[_Write]) -> None:
         if why := self.displaced():
@@ -193,7 +191,7 @@ class SqliteStore:
 
     def _remember(self, write: _Write) -> None:
         if write.error is not None:
-            self._look_again(write)
+            self._reload(write)
         elif write.key is None:
             return
         elif write.value is None:
@@ -201,9 +199,11 @@ class SqliteStore:
         else:
             self._mirror.put(Versioned(write.key, bytes(write.value), write.result))
 
-    def _look_again(self, write: _Write) -> None:
-        """A commit that failed may have been made all the same. What can't be asked for now is asked for by the next
-        write that is refused: who is told of a conflict reads again, and must not read the same."""
+    def _reload(self, write: _Write) -> None:
+        """Reload a key into the cache, because a failed commit may still have been written.
+
+        If the reload fails, the next refused write repeats it. A caller must get fresh data after a conflict.
+        """
         if write.key is None:
             return
         with suppress(apsw.Error, UnicodeError):
@@ -227,7 +227,7 @@ class SqliteStore:
 
     @contextmanager
     def _transaction(self) -> Iterator[apsw.Connection]:
-        """All or nothing, on the store's thread. What the disk refuses at COMMIT is rolled back too."""
+        """A transaction on the store's thread. A failed COMMIT is rolled back too."""
         self._connection.execute("BEGIN IMMEDIATE")
         try:
             yield self._connection
@@ -276,8 +276,8 @@ def _open(path: Path) -> apsw.Connection:
     return connection
 
 
-def _place_of(path: Path) -> tuple[int, int] | None:
-    """Which file is there now; None where there is none."""
+def _file_identity(path: Path) -> tuple[int, int] | None:
+    """The device and inode of the file, or None if it does not exist."""
     try:
         status = path.stat()
     except (FileNotFoundError, NotADirectoryError):
@@ -286,7 +286,7 @@ def _place_of(path: Path) -> tuple[int, int] | None:
 
 
 def copy_database(source: apsw.Connection, target: Path) -> None:
-    """A consistent copy (0600) in one file, whoever writes to the source meanwhile; seen whole or not at all."""
+    """Atomically create a consistent single-file copy (0600), even during writes to the source."""
     draft = target.with_name(f".{target.name}.new")
     draft.unlink(missing_ok=True)
     try:
@@ -295,7 +295,7 @@ def copy_database(source: apsw.Connection, target: Path) -> None:
         try:
             with copy.backup("main", source, "main") as backup:
                 backup.step(-1)
-            copy.execute("PRAGMA journal_mode = DELETE")  # or it would have files beside it
+            copy.execute("PRAGMA journal_mode = DELETE")  # no -wal and -shm files
         finally:
             copy.close()
         put_in_place(draft, target)
@@ -304,7 +304,7 @@ def copy_database(source: apsw.Connection, target: Path) -> None:
 
 
 def put_in_place(draft: Path, target: Path) -> None:
-    """Give a file that is whole its name; it is on the disk when this returns."""
+    """Rename a finished file atomically, and sync it to disk."""
     _sync(draft)
     draft.replace(target)
     _sync(target.parent)

@@ -1,4 +1,7 @@
-"""State dir."""
+"""Protects the state directory: file permissions, the process lock and the key for keyed hashes.
+
+The directory contains Env values and private keys. Only its owner may read it, even after a copy or a restore.
+"""
 
 import fcntl
 import hashlib
@@ -19,17 +22,15 @@ import structlog
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.ports import Store
 
-# --- Who may read a state directory: its owner alone, whoever copied or restored it. It holds values of Env and keys.
-
 log = structlog.get_logger()
 
 PRIVATE = 0o077
-"""What the group and all others may do: nothing."""
+"""The permission bits of group and others, which must be clear."""
 
 OTHERS_WRITE = 0o022
 
 OURS = frozenset({"certs", "engine", "instances", "lock", "m", "secret.key", "skep.log", "skep.sock", "skep.toml"})
-"""What else than the store and drafts there may be in a folder that is a state directory and nothing else."""
+"""The entries of a dedicated state directory, besides the store and temporary files."""
 
 _INNER = ("m", "m/*", "secret.key")
 """Sockets of machines' engines, their tags, and the key of earlier releases."""
@@ -39,30 +40,29 @@ _KEYS = ("certs/ca-key.pem", "certs/*/key.pem", "instances")
 
 
 def make_private(store: Path, chosen_with: str = "--state-dir") -> None:
-    """Take from others what they may do with the state directory and with what skep keeps in it.
+    """Remove other users' access to the state directory and to skep's files in it.
 
-    RefusedError for what is not ours to change, with the command that helps. `chosen_with`: the flag or variable that
-    names another folder.
+    Raises RefusedError if skep may not fix the permissions. For `chosen_with`, see StateLock.
     """
     folder = store.parent
     status = _owned(folder, chosen_with)
     if stat.S_IMODE(status.st_mode) & PRIVATE:
-        if _is_ours_alone(folder, store.name):
-            _close(folder, status)
+        if _is_dedicated(folder, store.name):
+            _restrict(folder, status)
         elif stat.S_IMODE(status.st_mode) & OTHERS_WRITE:
             raise RefusedError(
                 f"other users may write to {folder}, which is not used by skep alone: run chmod go-w {folder}, or "
                 f"choose a dedicated directory with {chosen_with}"
             )
     for path in _inner(folder, store.name):
-        _close(path, _owned(path, chosen_with))
+        _restrict(path, _owned(path, chosen_with))
     for path in (path for pattern in _KEYS for path in folder.glob(pattern)):
         if not path.is_symlink() and path.stat().st_uid == os.geteuid() and os.access(path.parent, os.W_OK):
-            _close(path, path.stat())
+            _restrict(path, path.stat())
 
 
 def _inner(folder: Path, store: str) -> Iterator[Path]:
-    """What is private below the folder; sockets and links are who made them's business."""
+    """The private files and folders. Sockets and symlinks are left to their creators."""
     for pattern in (f"{store}*", *_INNER):
         yield from (p for p in folder.glob(pattern) if not p.is_symlink() and (p.is_file() or p.is_dir()))
 
@@ -84,27 +84,27 @@ def _name(user: int) -> str:
         return f"uid {user}"
 
 
-def _is_ours_alone(folder: Path, store: str) -> bool:
+def _is_dedicated(folder: Path, store: str) -> bool:
     names = {path.name for path in folder.iterdir()}
     return all(name in OURS or name.startswith((store, ".")) for name in names)
 
 
-def _close(path: Path, status: os.stat_result) -> None:
+def _restrict(path: Path, status: os.stat_result) -> None:
     mode = stat.S_IMODE(status.st_mode)
     if mode & PRIVATE:
         path.chmod(mode & ~PRIVATE)
         log.warning("removed access for other users", path=str(path), mode=f"{mode:04o}")
 
 
-# --- One holder for a state directory at a time.
+# --- The lock
 
 
 class StateLock:
-    """An flock on `FOLDER/lock`, which tells who holds it. The kernel lets go of it however the process ends."""
+    """An flock on `FOLDER/lock`. The file names the holder. The kernel releases the lock when the process exits."""
 
     def __init__(self, folder: Path, chosen_with: str = "--state-dir") -> None:
-        """Take it; RefusedError says which process has it, and since when. `chosen_with`: the flag or variable of this
-        program that names another."""
+        """Take the lock, or raise RefusedError. The error suggests `chosen_with`, the flag or variable that selects
+        another directory."""
         self._fd = os.open(folder / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(self._fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -118,12 +118,12 @@ class StateLock:
         os.pwrite(self._fd, json.dumps({"pid": os.getpid(), "since": time.time()}).encode(), 0)
 
     def release(self) -> None:
-        """Let go; the file stays, for removing it would let two processes lock two files of one name."""
+        """Unlock. The file stays: removing it would let two processes lock different files of the same name."""
         os.close(self._fd)
 
 
 def holder_of(folder: Path) -> str:
-    """Who holds this folder now, in words; empty where nobody does."""
+    """A description of the process that holds the lock, or an empty string."""
     try:
         descriptor = os.open(folder / "lock", os.O_RDONLY | os.O_CLOEXEC)
     except (FileNotFoundError, NotADirectoryError):
@@ -140,8 +140,8 @@ def holder_of(folder: Path) -> str:
 
 
 def check_alone(controller: str, homes: Iterable[str]) -> None:
-    """Two of one name on one engine would undo each other's machines: RefusedError while one of the other `homes`, the
-    state directories that they are kept from, has a holder."""
+    """Raise RefusedError if a server runs on one of the other state directories in `homes`. Two controllers with the
+    same name on one engine would destroy each other's machines."""
     for home in homes:
         if holder := holder_of(Path(home)):
             raise RefusedError(
@@ -159,16 +159,16 @@ def _describe(text: bytes) -> str:
         return "another process"
 
 
-# --- Keyed hashes with a key of this state directory.
+# --- Keyed hashes
 
 KEY_BYTES = 32
 """As long as the hash it keys (RFC 2104)."""
 
 KEY_DOCUMENT = "secret/key"
-"""Where the store keeps the key, so that a copy of the store is whole."""
+"""The key is kept in the store, so that a copy of the store is complete."""
 
 KEY_FILE = "secret.key"
-"""Where releases up to 0.1.0 kept it: beside the store."""
+"""Releases up to 0.1.0 kept the key in this file, next to the store."""
 
 
 class StoredSecrets:
@@ -179,9 +179,9 @@ class StoredSecrets:
 
     @classmethod
     async def of(cls, store: Store, file: Path) -> "StoredSecrets":
-        """With the key of the store, which takes over that of an earlier release in `file`.
+        """Load the key from the store. If it has none, import the key of an earlier release from `file`, or create one.
 
-        UnavailableError: the disk says no. RefusedError: the key is damaged.
+        Raises UnavailableError for I/O errors, and RefusedError for a damaged key.
         """
         stored = await store.get(KEY_DOCUMENT)
         if stored is not None:
@@ -197,7 +197,7 @@ class StoredSecrets:
 
 
 def _read(file: Path) -> bytes | None:
-    """None where there is no such file."""
+    """The key, or None if the file does not exist."""
     try:
         key = file.read_bytes()
     except FileNotFoundError:
