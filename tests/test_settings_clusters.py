@@ -96,14 +96,15 @@ def test_every_fault_of_flags_and_environment_is_told_at_once(file: Path, tmp_pa
     )
     tls = (f"c={tmp_path}/none", f"e={half}", "f=x", "nonsense")
     told = faults(file, *words, tls=tls, SKEP_CLUSTER="g=ssh://u:secret@h h=tcp://h:99999 i=ssh://-oProxyCommand=x")
-    assert [line.replace("want unix:///PATH, tcp", "want…") for line in told if "want unix" not in line] == [
+    assert [line.replace("use unix:///PATH, tcp", "want…") for line in told if "use unix" not in line] == [
         '--cluster: must be NAME=URL[,URL…], not "a"',
         '--cluster: must be NAME=URL[,URL…], not "=tcp://a"',
         "--cluster: names c twice",
-        "SKEP_CLUSTER: g: 'ssh://u:…@h': a password can't stand in it: use a key",
+        "SKEP_CLUSTER: g: 'ssh://u:…@h': passwords are not supported: use an SSH key",
         "SKEP_CLUSTER: h: 'tcp://h:99999': Port out of range 0-65535",
-        "SKEP_CLUSTER: i: 'ssh://-oProxyCommand=x': ssh would take its host or user for an option",
-        "--cluster: the name '-x' must have only letters, digits and, inside, - _ .",
+        "SKEP_CLUSTER: i: 'ssh://-oProxyCommand=x': the host and the user must not start with a dash",
+        "--cluster: the name '-x' must have only letters, digits and - _ . "
+        "and must start and end with a letter or digit",
         "--cluster: d: tcp://a is listed twice",
         '--cluster-tls: must be NAME=FOLDER, not "nonsense"',
         "--cluster-tls: …/none contains no accessible ca.pem, cert.pem or key.pem",
@@ -112,8 +113,8 @@ def test_every_fault_of_flags_and_environment_is_told_at_once(file: Path, tmp_pa
         "--cluster-tls: e has TLS files but no tcp:// or https:// endpoint",
         "--cluster-tls: there is no cluster f",
     ]
-    assert [line for line in told if "want unix" in line] == [
-        "--cluster: b: 'pigeon://loft': want unix:///PATH, tcp://HOST:PORT, http://HOST:PORT, https://HOST:PORT, "
+    assert [line for line in told if "use unix" in line] == [
+        "--cluster: b: 'pigeon://loft': use unix:///PATH, tcp://HOST:PORT, http://HOST:PORT, https://HOST:PORT, "
         "ssh://[USER@]HOST[:PORT][/SOCKET] or context://NAME"
     ]
 
@@ -140,7 +141,7 @@ def test_every_fault_of_the_file_is_told_at_once_with_its_place(file: Path) -> N
             f"{at}: clusters.b.nonsense: unknown cluster setting; valid settings: endpoints, cert_path, "
             "tlscacert, tlscert, tlskey",
             f'{at}: clusters.c.endpoints: must be a list of URLs, such as ["tcp://10.0.0.1:2376"]',
-            f"{at}: clusters.d.endpoints: d: 'tcp://d/path': only a host and a port can stand in it",
+            f"{at}: clusters.d.endpoints: d: 'tcp://d/path': only a host and a port are allowed",
             f"{at}: clusters.e.tlscert: there is no file …/e.pem",
             f"{at}: clusters.e.tlskey: must be a path in quotes",
             f"{at}: clusters.e: tlscert and tlskey must be set together",
@@ -227,11 +228,11 @@ def test_the_api_listens_in_the_clear_on_loopback_addresses(file: Path, address:
     [
         (
             "0.0.0.0:8080",
-            "must be a loopback address, as 127.0.0.1, not 0.0.0.0: whoever reaches it may start containers",
+            "must be a loopback address, such as 127.0.0.1, not 0.0.0.0: anyone who can connect can start containers",
         ),
         ("example.com:80", "not example.com"),
         ("[::]:80", "must be a loopback address"),
-        ("127.0.0.1", 'must be HOST:PORT, as 127.0.0.1:8080, not "127.0.0.1"'),
+        ("127.0.0.1", 'must be HOST:PORT, such as 127.0.0.1:8080, not "127.0.0.1"'),
         (":8080", "must be HOST:PORT"),
         ("127.0.0.1:0", "must be HOST:PORT"),
         ("127.0.0.1:65536", "must be HOST:PORT"),

@@ -38,7 +38,7 @@ def test_what_another_site_asks_over_tls_is_not_done_and_logged_once(front: Fron
         ann = server.authority.issue(Subject("ann"))
         for path in ("/v1/workloads/web/retry", "/v1/workloads/web/free", "/submit"):
             answer = server.ask(ann, "POST", path, None, Sec_Fetch_Site="cross-site")
-            assert (answer.status, "web page" in answer.json()["error"]) == (403, True)
+            assert (answer.status, "cross-site" in answer.json()["error"]) == (403, True)
         assert front.asked_by == []
         assert server.ask(ann, "POST", "/v1/workloads/web/retry").status == 200
     assert [line["reason"].partition(":")[0] for line in told if line["event"] == "refused over TLS"] == ["ann"]

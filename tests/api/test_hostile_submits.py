@@ -53,7 +53,7 @@ REFUSED: dict[str, tuple[bytes, str]] = {
     "one of more bits than anything has": (_with_count("9" * 4000), "400 characters"),
     "one of too many digits": (_with_count("9" * 100_000), "400 characters"),
     "a count that is half of one": (_with_count("1.5"), "Count"),
-    "a count that overflows": (_with_count("1e400"), "out of the range"),
+    "a count that overflows": (_with_count("1e400"), "out of range"),
     "NaN": (_with_count("NaN"), "not JSON"),
     "Infinity": (_with_count("Infinity"), "not JSON"),
     "minus Infinity": (_with_count("-Infinity"), "not JSON"),

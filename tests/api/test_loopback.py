@@ -119,8 +119,8 @@ def test_a_page_can_not_submit(shared: Running) -> None:
 
 def test_the_port_80_may_be_left_out() -> None:
     guard = PageGuard(create_api(FrontDouble()), ["127.0.0.1"], 80)
-    assert guard.objection([(b"host", b"127.0.0.1")]) == ""
-    assert guard.objection([(b"host", b"127.0.0.1:80")]) == ""
+    assert guard.denial_reason([(b"host", b"127.0.0.1")]) == ""
+    assert guard.denial_reason([(b"host", b"127.0.0.1:80")]) == ""
 
 
 def test_history_tells_that_it_was_insecure_http(tmp_path: Path) -> None:
@@ -137,7 +137,7 @@ def test_the_log_warns_when_it_begins(tmp_path: Path, capfd: pytest.CaptureFixtu
         port = server.port
     output = "".join(capfd.readouterr())
     assert "warning" in output
-    assert "everybody on this host may use it" in output
+    assert "every local user has access" in output
     assert f"127.0.0.1:{port}" in output
 
 

@@ -60,11 +60,11 @@ def test_probes_and_clients_of_2015_may_add_their_own(shared: Running, path: str
 )
 def test_what_a_route_has_is_told(shared: Running, method: str, path: str, known: str) -> None:
     told = shared.request(method, f"{path}?sinc=3&why2=x", {} if path == "/submit" else None)[1]["error"]
-    words = f"is no parameter of this path, which has {known}"
+    words = f"unknown query parameter; this path accepts {known}"
     assert told == f"sinc: {words}\nwhy2: {words}"
 
 
 def test_thousands_of_them_are_told_with_how_many_more_there_are(shared: Running) -> None:
     status, answer = shared.request("GET", "/v1/status?" + "&".join(f"a{n}" for n in range(5_000)))
     assert (status, len(answer["faults"])) == (422, 201)
-    assert answer["faults"][-1]["message"] == "and 4800 more faults"
+    assert answer["faults"][-1]["message"] == "and 4800 more errors"

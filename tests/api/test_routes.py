@@ -334,7 +334,7 @@ BAD_REQUESTS: list[tuple[str, str, object, int, str]] = [
     ("POST", "/v1/workloads/web/scale", {"count": 1.5}, 422, "count"),
     ("POST", "/v1/workloads/web/scale", {"count": True}, 422, "count"),
     ("POST", "/v1/workloads/web/scale", {"count": 10**30}, 422, "count"),
-    ("POST", "/v1/workloads/web/scale", b'{"count": NaN}', 422, "NaN is not a number that JSON has"),
+    ("POST", "/v1/workloads/web/scale", b'{"count": NaN}', 422, "NaN is not a valid JSON number"),
     ("POST", "/v1/workloads/web/scale", b'{"count": 1, "count": 2}', 422, "written twice"),
     ("POST", "/v1/workloads/web/scale", b'{"count": ' + b"9" * 5000 + b"}", 422, "too many digits"),
     ("POST", "/v1/workloads/web/scale", b"[" * 100_000, 422, "nested too deeply"),

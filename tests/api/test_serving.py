@@ -65,7 +65,7 @@ def test_a_socket_that_took_the_place_of_one_that_is_ending_is_left_alone(tmp_pa
 
 
 def test_a_socket_that_lives_is_left_alone_and_its_holder_named(server: Running, front: FrontDouble) -> None:
-    with pytest.raises(RefusedError, match=f"process {os.getpid()} listens on {server.path} already"):
+    with pytest.raises(RefusedError, match=f"process {os.getpid()} is already listening on {server.path}"):
         asyncio.run(ApiServer(server.path, create_api(front)).serve(asyncio.Event()))
     assert server.request("GET", "/v1/status")[0] == 200
 
@@ -73,7 +73,7 @@ def test_a_socket_that_lives_is_left_alone_and_its_holder_named(server: Running,
 def test_a_file_that_is_no_socket_is_left_alone(front: FrontDouble, tmp_path: Path) -> None:
     path = tmp_path / "precious"
     path.write_text("kept")
-    with pytest.raises(RefusedError, match="is no socket"):
+    with pytest.raises(RefusedError, match="is not a socket"):
         asyncio.run(ApiServer(path, create_api(front)).serve(asyncio.Event()))
     assert path.read_text() == "kept"
 

@@ -52,7 +52,7 @@ def test_half_a_request_and_silence_is_ended_in_words(impatient: Running, said: 
         connection.sendall(HALF[said])
         status, body = _problem(_all(connection))
     assert (status, body["reason"]) == (408, "TooSlow")
-    assert body["error"] == "the request did not come within 0.3 s"
+    assert body["error"] == "the request timed out after 0.3 s"
     assert impatient.request("GET", "/v1/status")[0] == 200
 
 

@@ -83,7 +83,7 @@ def test_a_viewer_may_read_and_change_nothing(
         assert "skep:viewer" in answer.json()["error"]
     assert server.ask(server.authority.issue(Subject("zoe", units=["skep:viewer"])), *SCALE).status == 403
     assert front.asked_by == []
-    words = "the certificate of {} is a viewer's (skep:viewer): it may only read"
+    words = "the certificate of {} is read-only (skep:viewer)"
     assert [line["reason"] for line in refusals(told)] == [words.format("eve"), words.format("zoe")]
     assert all(str(line["peer"]).startswith("127.0.0.1:") for line in refusals(told))
 
@@ -145,11 +145,15 @@ def _lookalikes_pair(server: TlsRunning) -> Pair:
 
 
 REFUSED: list[tuple[str, Callable[[TlsRunning], Pair | None], str]] = [
-    ("no certificate", lambda _: None, "it shows no client certificate"),
-    ("wrong CA", _strangers_pair, "its certificate is not signed by our CA of clients"),
-    ("a CA of our CA's name", _lookalikes_pair, "its certificate is not signed by our CA of clients"),
-    ("expired", lambda s: s.authority.issue(Subject(lasts=EXPIRED)), "its certificate has expired"),
-    ("server only", lambda s: s.authority.issue(Subject(usages=(SERVER,))), "its certificate is not for clients"),
+    ("no certificate", lambda _: None, "no client certificate was sent"),
+    ("wrong CA", _strangers_pair, "the client certificate is not signed by the client CA"),
+    ("a CA of our CA's name", _lookalikes_pair, "the client certificate is not signed by the client CA"),
+    ("expired", lambda s: s.authority.issue(Subject(lasts=EXPIRED)), "the client certificate has expired"),
+    (
+        "server only",
+        lambda s: s.authority.issue(Subject(usages=(SERVER,))),
+        "the certificate is not valid for client authentication",
+    ),
 ]
 
 
@@ -199,7 +203,7 @@ def test_a_session_of_a_certificate_that_has_expired_since_is_not_taken_up_again
             tls.recv(15)
         time.sleep(0.02)
     assert resumed
-    assert awaited(told)["reason"] == "its certificate has expired"
+    assert awaited(told)["reason"] == "the client certificate has expired"
 
 
 @pytest.mark.parametrize("role", ["skep:none", "skep:owner"])
@@ -211,7 +215,7 @@ def test_a_role_that_is_none_gets_nothing(
         answer = server.ask(revoked, method, path, body)
         assert (answer.status, answer.json()["reason"]) == (403, "Forbidden")
     (line,) = refusals(told)
-    assert line["reason"] == "the certificate of mal has no role here"
+    assert line["reason"] == "the certificate of mal has no valid role"
     assert str(line["peer"]).startswith("127.0.0.1:")
     assert front.asked_by == []
 
@@ -225,7 +229,7 @@ def test_tls_older_than_1_2_is_refused(server: TlsRunning, told: list[dict[str, 
     run = subprocess.run(command, input="", capture_output=True, text=True, timeout=DEADLINE_S, check=False)
     assert "alert protocol version" in run.stderr
     (line,) = refusals(told)
-    assert line["reason"] == "it offers no TLS as new as 1.2"
+    assert line["reason"] == "the client does not support TLS 1.2 or later"
     assert server.ask(ann, "GET", "/status").status == 200
 
 
@@ -235,9 +239,9 @@ def test_plain_http_is_told_what_it_should_speak(server: TlsRunning, told: list[
         connection.sendall(b"GET /status HTTP/1.1\r\nHost: x\r\n\r\n")
         answer = b"".join(iter(lambda: connection.recv(65536), b""))
     assert answer.startswith(b"HTTP/1.1 400 ")
-    assert answer.endswith(b"this port speaks HTTPS: write https://\n")
+    assert answer.endswith(b"this port speaks HTTPS: use https://\n")
     (line,) = refusals(told)
-    assert (line["reason"], line["peer"]) == ("it speaks plain HTTP", peer)
+    assert (line["reason"], line["peer"]) == ("the client uses plain HTTP", peer)
     assert server.ask(server.authority.issue(Subject()), "GET", "/status").status == 200
 
 
@@ -256,7 +260,7 @@ def test_whoever_never_ends_the_handshake_is_let_go(
     with tls_running(front, tmp_path, handshake_s=0.2) as server, server.connect() as connection:
         assert connection.recv(100) == b""
         line = awaited(told)
-        assert line["reason"] == "it hung up, or did not end the handshake in time"
+        assert line["reason"] == "the client disconnected, or the handshake timed out"
 
 
 def test_many_who_say_nothing_keep_nobody_out(server: TlsRunning) -> None:
@@ -278,9 +282,9 @@ def test_the_server_stops_while_somebody_is_in_a_handshake(front: FrontDouble, t
 @pytest.mark.parametrize(
     ("error", "words"),
     [
-        (ConnectionResetError(), "it hung up, or did not end the handshake in time"),
-        (OSError(errno.EMFILE, "x"), "too many files are open here"),
-        (UnicodeDecodeError("utf-8", b"", 0, 1, "x"), "its certificate can't be read (UnicodeDecodeError)"),
+        (ConnectionResetError(), "the client disconnected, or the handshake timed out"),
+        (OSError(errno.EMFILE, "x"), "too many open files"),
+        (UnicodeDecodeError("utf-8", b"", 0, 1, "x"), "the client certificate can't be read (UnicodeDecodeError)"),
         (ssl.SSLError(1, "x"), "TLS failed (unknown)"),
     ],
 )
@@ -292,7 +296,7 @@ def test_a_client_that_does_not_trust_us_is_told_of(server: TlsRunning, told: li
     with server.connect() as raw, pytest.raises(ssl.SSLCertVerificationError):
         ssl.create_default_context().wrap_socket(raw, server_hostname="127.0.0.1")
     line = awaited(told)
-    assert str(line["reason"]).startswith("it does not take our certificate")
+    assert str(line["reason"]).startswith("the client rejected the server certificate")
 
 
 def test_the_same_refusal_is_told_again_after_a_minute_with_how_many_came_meanwhile(
@@ -423,7 +427,7 @@ def test_half_a_renewal_is_told_and_the_old_certificates_stay(
     kept = Path(server.own.cert).read_bytes()
     Path(server.own.cert).write_bytes(Path(other.cert).read_bytes())
     assert [server.ask(ann, "GET", "/status").status for _ in range(2)] == [200, 200]
-    (line,) = [line for line in told if "of no use" in str(line["event"])]
+    (line,) = [line for line in told if "keeping the old ones" in str(line["event"])]
     assert server.own.key in str(line["reason"])
     Path(server.own.cert).write_bytes(kept)
     assert server.ask(ann, "GET", "/status").status == 200
@@ -450,7 +454,7 @@ def test_files_of_no_use_are_named(tmp_path: Path) -> None:
         Certificates(ServerFiles(files.cert, str(tmp_path / "none"), files.client_ca))
     with pytest.raises(RefusedError, match="is not the key of the certificate"):
         Certificates(ServerFiles(files.client_ca, files.key, files.client_ca))
-    with pytest.raises(RefusedError, match="holds no certificate in PEM"):
+    with pytest.raises(RefusedError, match="contains no PEM certificate"):
         Certificates(ServerFiles(files.cert, files.key, files.key))
 
 
@@ -458,7 +462,7 @@ UNREADABLE = """
 import os, sys
 os.setuid(4711)
 from skep.model.errors import RefusedError
-from skep.server.tls_files import Certificates, ServerFiles
+from skep.api.tls import Certificates, ServerFiles
 try:
     Certificates(ServerFiles(*sys.argv[1:]))
 except RefusedError as error:
@@ -474,7 +478,7 @@ def test_an_unreadable_key_is_named_with_its_uid_and_mode(tmp_path: Path) -> Non
         if folder.stat().st_uid == os.geteuid() and str(folder).startswith("/tmp/"):
             folder.chmod(0o755)
     Path(files.key).chmod(0o600)
-    code = "from skep.server import tls_files\n" + UNREADABLE
+    code = "from skep.api import tls\n" + UNREADABLE
     run = subprocess.run(
         [sys.executable, "-c", code, files.cert, files.key, files.client_ca], capture_output=True, text=True, check=True
     )

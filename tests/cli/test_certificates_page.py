@@ -111,7 +111,7 @@ async def test_skep_takes_them_as_printed_and_renewed_ones_without_a_restart(hom
     run(home, BLOCKS[0][1])
     with running(home, f"{NAMES}\nexec {serve}"):
         await until(answer, "[]")
-        assert "(skep:viewer): it may read, not POST" in run(home, f"{NAMES}\n{submit}")
+        assert "(skep:viewer): POST requires skep:admin" in run(home, f"{NAMES}\n{submit}")
         assert "skep:viewer" not in run(home, f"{NAMES}\n{submit.replace('dashboard', 'ann')}")
         first = ssl.get_server_certificate(("127.0.0.1", int(port)))
         run(home, f"{NAMES}\nskep certs renew")

@@ -151,7 +151,7 @@ def test_delete_may_leave_the_members_as_they_are(shell: Shell, front: FrontDoub
     file = tmp_path / "web.json"
     file.write_text('{"Name": "web", "Image": "web:1", "Count": 3}')
     result = shell.skep("delete", "-f", str(file), "--orphan", "--cascade")
-    told = "skep: orphan: can't be together with cascade: one leaves what the other removes\n"
+    told = "skep: orphan: cannot be combined with cascade\n"
     assert (result.code, result.err) == (1, told)
     result = shell.skep("delete", "-f", str(file), "--orphan", "--wait")
     assert (result.code, result.out.splitlines()[1].split()) == (0, ["workload/web", "freed", "3"])

@@ -139,7 +139,7 @@ async def test_fields_that_are_not_known_are_refused_here_and_ignored_over_the_w
         if way is behind_a_socket:
             await flavor.validate(unknown, PETS)
         else:
-            with pytest.raises(InvalidError, match="Unknown: is not a field here"):
+            with pytest.raises(InvalidError, match="Unknown: unknown field"):
                 await flavor.validate(unknown, PETS)
 
 

@@ -61,7 +61,7 @@ async def test_version_zero_writes_only_what_does_not_exist(store: Store) -> Non
 async def test_a_version_of_a_deleted_key_is_a_conflict(store: Store) -> None:
     version = await store.put("a", b"1")
     await store.delete("a")
-    with pytest.raises(ConflictError, match="not there"):
+    with pytest.raises(ConflictError, match="does not exist"):
         await store.put("a", b"2", version=version)
     with pytest.raises(ConflictError):
         await store.delete("a", version=version)

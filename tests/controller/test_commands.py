@@ -211,7 +211,9 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
 
 def test_a_condition_on_the_generation_goes_with_one_key() -> None:
     async def body(desk: Desk) -> None:
-        with pytest.raises(InvalidError, match="ifGeneration: goes with one group or workload, and the files hold 2"):
+        with pytest.raises(
+            InvalidError, match="ifGeneration: requires exactly one group or workload, but the files contain 2"
+        ):
             await desk.intake.apply([file(workers(1), workload())], "ann", ApplyOptions(if_generation=0))
         assert not await desk.catalog.list()
 
@@ -233,7 +235,7 @@ def test_hidden_values_are_refused_and_nothing_is_changed() -> None:
     async def body(desk: Desk) -> None:
         web = {"Name": "web", "Image": "web:1", "Count": 1, "Env": {"PASSWORD": "geheim"}}
         await desk.apply(web)
-        with pytest.raises(InvalidError, match=r"Env\.PASSWORD: is the hidden form of a value"):
+        with pytest.raises(InvalidError, match=r"Env\.PASSWORD: is the hash that viewers see"):
             await desk.apply(workers(1), {**web, "Env": {"PASSWORD": "hmac:0123456789ab"}})
         assert [(d.key, d.generation) for d in await desk.catalog.list()] == [(WEB, 1)]
 

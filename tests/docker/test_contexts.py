@@ -71,9 +71,7 @@ async def test_a_context_that_can_t_be_used_is_told(tmp_path: Path) -> None:
         if '"broken"' in meta.read_text():
             meta.write_text("{")
     assert (await said(tmp_path, "none")).startswith("docker context 'none' not found (")
-    assert "can't be used: engine 'npipe:////./pipe/docker_engine': want unix:///PATH" in await said(
-        tmp_path, "windows"
-    )
+    assert "can't be used: engine 'npipe:////./pipe/docker_engine': use unix:///PATH" in await said(tmp_path, "windows")
     assert "points to another context" in await said(tmp_path, "round")
     assert (await said(tmp_path, "empty")).endswith("Host is missing")
     assert "has no readable endpoint in" in await said(tmp_path, "broken")

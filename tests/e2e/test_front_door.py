@@ -38,7 +38,7 @@ def test_neither_a_server_nor_a_removal_from_elsewhere_touches_the_machines_of_a
     for command in ("down", "serve"):
         elsewhere = skep.call(command, "--state-dir", str(tmp_path / "other"))
         assert elsewhere.returncode == 1
-        assert f"are kept from {skep.state} by process" in elsewhere.stderr
+        assert f"are managed from {skep.state} by process" in elsewhere.stderr
     assert world.machines() == before
 
 

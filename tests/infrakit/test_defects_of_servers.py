@@ -83,7 +83,7 @@ def test_g16_who_holds_a_name_is_named_to_the_second_and_lives_on(tmp_path: Path
     second = _program(tmp_path)
     _, told = second.communicate(timeout=DEADLINE_S)
     assert second.returncode == 1
-    assert f"process {first.pid} listens on {path} already" in told
+    assert f"process {first.pid} is already listening on {path}" in told
     assert len(told.splitlines()) == 1
     assert _listens(path)
     _end(first)

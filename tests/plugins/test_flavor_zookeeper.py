@@ -95,7 +95,7 @@ async def test_a_member_needs_a_place_in_the_ensemble(logical_id: str | None, te
 
 
 async def test_strictly_unknown_fields_are_refused_by_name() -> None:
-    with pytest.raises(InvalidError, match="Nope: is not a field here"):
+    with pytest.raises(InvalidError, match="Nope: unknown field"):
         await ZookeeperFlavor().validate(RawJson(b'{"Type": "member", "Nope": 1}'), Allocation(logical_ids=MEMBERS))
     with pytest.raises(InvalidError, match='Type: must be member, not "x"'):
         await ZookeeperFlavor().validate(RawJson(b'{"Type": "x"}'), Allocation(logical_ids=MEMBERS))

@@ -80,7 +80,7 @@ def test_a_workload_that_can_not_be_read_is_deleted() -> None:
         sim = await settled()
         await change(sim, "spec/workload/web", lambda value: BROKEN)
         async with sim.running() as core:
-            with pytest.raises(RefusedError, match="apply a mended one"):
+            with pytest.raises(RefusedError, match="apply a corrected spec"):
                 await core.retry(WEB, "sim")
             await core.remove(WEB, "sim", cascade=False)
             await sim.until(lambda views: str(WEB) not in {v.key for v in views}, 100.0)

@@ -25,7 +25,7 @@ def _workload(**fields: object) -> str:
 def test_keys_have_a_length(name: str) -> None:
     assert len(parse([SourceFile(name, _workload(Labels={"k" * KEY_MAX: "x"}))])) == 1
     (fault,) = _faults(_workload(Labels={"k" * (KEY_MAX + 1): "x"}), name)
-    assert fault.message == f"a key has at most {KEY_MAX} characters"
+    assert fault.message == f"a key may have at most {KEY_MAX} characters"
 
 
 @pytest.mark.parametrize("name", ["a.json", "a.yaml"])
@@ -41,7 +41,7 @@ def test_unknown_fields_are_told_one_by_one_and_then_by_their_number() -> None:
     found = _faults(_workload(**{f"Field{n}": 0 for n in range(150)}))
     assert len(found) == 101
     assert found[99].path == "Field99"
-    assert found[100].message == "has 50 more fields that are none here"
+    assert found[100].message == "has 50 more unknown fields"
 
 
 def test_a_command_of_one_line_has_a_length() -> None:

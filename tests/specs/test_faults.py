@@ -77,11 +77,11 @@ BAD_GROUPS = [
     (
         "ID: -g\nProperties:\n  Allocation:\n    Size: 1\n    size: 2\n  Instance: {}\n  Flavour: {Plugin: f}\n",
         [
-            "a.yaml:1: ID: must have only letters, digits and, inside, - _ .",
+            "a.yaml:1: ID: must have only letters, digits and - _ . and must start and end with a letter or digit",
             "a.yaml:2: Properties.Flavor: is required",
             "a.yaml:5: Properties.Allocation.Size: is written twice (first on line 4, as Size)",
             "a.yaml:6: Properties.Instance.Plugin: is required",
-            "a.yaml:7: Properties.Flavour: is not a field here; did you mean Flavor?",
+            "a.yaml:7: Properties.Flavour: unknown field; did you mean Flavor?",
         ],
     ),
     (
@@ -91,19 +91,20 @@ BAD_GROUPS = [
     ),
 ]
 
-DEVICE = "must look like /dev/fuse, /dev/fuse:rw or /dev/sda:/dev/xvda:r; others are written as objects"
-GPUS = "must look like all, 2 or device=0,1; drivers and capabilities are written as an object"
+DEVICE = "must look like /dev/fuse, /dev/fuse:rw or /dev/sda:/dev/xvda:r; otherwise use the object form"
+GPUS = "must look like all, 2 or device=0,1; use the object form for a driver or capabilities"
 BAD_WORKLOADS = [
     ("Name: w\nImage: i\n", ["a.yaml:1: Count: is required"]),
     (
         "Name: w\nImage: i\nMode: global\nCount: 2\n",
-        ["a.yaml:4: Count: is not used with Mode global, which runs one on each node; leave it out"],
+        ["a.yaml:4: Count: is not used with Mode global, which runs one replica on each node; leave it out"],
     ),
     (
         "Name: a/b\nImage: 'a b'\nCount: 1.5\nCluster: ''\n",
         [
-            "a.yaml:1: Name: must have only letters, digits and, inside, - _ .",
-            "a.yaml:2: Image: is no image reference such as nginx, nginx:1.27 or registry.example.com:5000/team/web:1",
+            "a.yaml:1: Name: must have only letters, digits and - _ . and must start and end with a letter or digit",
+            "a.yaml:2: Image: must be an image reference such as nginx, nginx:1.27 or "
+            "registry.example.com:5000/team/web:1",
             "a.yaml:3: Count: must be a whole number, not a number with a fraction or exponent",
             "a.yaml:4: Cluster: must not be empty",
         ],
@@ -111,7 +112,7 @@ BAD_WORKLOADS = [
     (
         WORKLOAD % "Restart: {MaxAttempts: -1, Window: 0s, Delay: 5s}",
         [
-            "a.yaml:4: Restart.Delay: is not a field here; there are Policy, MaxAttempts and Window",
+            "a.yaml:4: Restart.Delay: unknown field; valid fields are Policy, MaxAttempts and Window",
             "a.yaml:4: Restart.MaxAttempts: must not be negative",
             "a.yaml:4: Restart.Window: must be at least 1s",
         ],
@@ -119,7 +120,7 @@ BAD_WORKLOADS = [
     (
         WORKLOAD % "Updating: {MaxSurge: -1, MaxUnavailable: 101%, MinReady: soon, Pace: 3}",
         [
-            "a.yaml:4: Updating.Pace: is not a field here; there are MaxSurge, MaxUnavailable, MinReady,"
+            "a.yaml:4: Updating.Pace: unknown field; valid fields are MaxSurge, MaxUnavailable, MinReady,"
             " ProgressDeadline, FailureAction and MaxFailureRatio",
             "a.yaml:4: Updating.MaxSurge: must not be negative",
             'a.yaml:4: Updating.MaxUnavailable: must be a number of containers or a percentage from "0%" to "100%"',
@@ -144,18 +145,18 @@ BAD_WORKLOADS = [
         WORKLOAD % "Updating: {MaxSurge: 0%, MaxUnavailable: 0, MinReady: 1m, ProgressDeadline: 60s}",
         [
             "a.yaml:4: Updating: MaxSurge and MaxUnavailable can't both be 0: nothing could ever be replaced",
-            "a.yaml:4: Updating.MinReady: must be shorter than ProgressDeadline, which is 10m where it is not written",
+            "a.yaml:4: Updating.MinReady: must be shorter than ProgressDeadline (default 10m)",
         ],
     ),
     (
         WORKLOAD % "Updating: {MinReady: 10m}",
-        ["a.yaml:4: Updating.MinReady: must be shorter than ProgressDeadline, which is 10m where it is not written"],
+        ["a.yaml:4: Updating.MinReady: must be shorter than ProgressDeadline (default 10m)"],
     ),
     (
         "Name: w\nImage: i\nMode: global\nUpdating: {MaxSurge: 1, MaxUnavailable: 0%}\n",
         [
-            "a.yaml:4: Updating.MaxSurge: must be 0 with Mode global: each node runs one",
-            "a.yaml:4: Updating.MaxUnavailable: must be at least 1 with Mode global: each node runs one",
+            "a.yaml:4: Updating.MaxSurge: must be 0 with Mode global: each node runs one replica",
+            "a.yaml:4: Updating.MaxUnavailable: must be at least 1 with Mode global: each node runs one replica",
         ],
     ),
     (WORKLOAD % "Image: x", ["a.yaml:4: Image: is written twice (first on line 2)"]),
@@ -167,22 +168,22 @@ BAD_WORKLOADS = [
         [
             "a.yaml:6: Env[1]: must look like NAME=value",
             "a.yaml:7: Env[2]: must look like NAME=value",
-            "a.yaml:8: Env[3]: names what is named above",
+            "a.yaml:8: Env[3]: duplicate name",
         ],
     ),
     (
         WORKLOAD % "Labels:\n  skep.x: a\n  com.docker.y: b\n  swarm.cluster.state: c",
         [
-            "a.yaml:5: Labels.skep.x: is a label of skep's own",
-            "a.yaml:6: Labels.com.docker.y: is in the namespace of Docker itself",
-            "a.yaml:7: Labels.swarm.cluster.state: is a label of skep's own",
+            "a.yaml:5: Labels.skep.x: is reserved for skep",
+            "a.yaml:6: Labels.com.docker.y: is reserved for Docker",
+            "a.yaml:7: Labels.swarm.cluster.state: is reserved for skep",
         ],
     ),
     (
         WORKLOAD % "Ports:\n- 8080:80\n- 127.0.0.1:80:80\n- {Target: 0}\n- {target: 81, published: 8080, mode: mesh}",
         [
-            'a.yaml:6: Ports[1]: must look like 80, "8080:80" or "8080:80/udp"; Swarm has no addresses and skep no'
-            " ranges here",
+            'a.yaml:6: Ports[1]: must look like 80, "8080:80" or "8080:80/udp"; host addresses and port ranges'
+            " are not supported",
             "a.yaml:7: Ports[2].Target: must be at least 1",
             'a.yaml:8: Ports[3].Mode: must be ingress or host, not "mesh"',
             "a.yaml:8: Ports[3]: is the same as Ports[0]",
@@ -196,7 +197,7 @@ BAD_WORKLOADS = [
             "a.yaml:6: Mounts[1].Source: must be the name of a volume: letters, digits and - _ .",
             "a.yaml:7: Mounts[2].Source: is not used with Type tmpfs; leave it out",
             "a.yaml:8: Mounts[3].Target: must be an absolute path other than /",
-            "a.yaml:8: Mounts[3].Source: must be an absolute path of the node for Type bind",
+            "a.yaml:8: Mounts[3].Source: must be an absolute path on the node for Type bind",
             "a.yaml:9: Mounts[4]: is the same as Mounts[2]",
         ],
     ),
@@ -204,7 +205,7 @@ BAD_WORKLOADS = [
         WORKLOAD % "Constraints: [node.role=worker, node.role==boss, zone==a, node.labels.a!=b]\nNetworks: [a, '', a]",
         [
             "a.yaml:4: Constraints[0]: must look like node.role==worker or node.labels.zone!=a",
-            "a.yaml:4: Constraints[1]: node.role is manager or worker",
+            "a.yaml:4: Constraints[1]: node.role must be manager or worker",
             "a.yaml:4: Constraints[2]: must start with node.id, node.ip, node.hostname, node.role, node.platform.os,"
             " node.platform.arch, node.labels.NAME or engine.labels.NAME",
             "a.yaml:5: Networks[1]: must be the name of a network: letters, digits and - _ .",
@@ -218,7 +219,7 @@ BAD_WORKLOADS = [
             "a.yaml:5: Resources.Limits.Cpus: must be at least 0.001",
             "a.yaml:5: Resources.Limits.Memory: must be at least 4MiB",
             "a.yaml:5: Resources.Limits.Pids: must not be negative",
-            "a.yaml:6: Resources.Reservations.Pids: is not a field here; there are Cpus and Memory",
+            "a.yaml:6: Resources.Reservations.Pids: unknown field; valid fields are Cpus and Memory",
             "a.yaml:6: Resources.Reservations.Memory: must be a number of bytes or a size such as 512MiB or 1g",
             "a.yaml:6: Resources.Reservations.Cpus: must not be more than the limit",
         ],
@@ -229,7 +230,7 @@ BAD_WORKLOADS = [
             "a.yaml:4: HealthCheck.Interval: must be at least 1ms",
             "a.yaml:4: HealthCheck.Timeout: must be a number of seconds or a duration such as 10s or 1m30s",
             "a.yaml:4: HealthCheck.Retries: must not be negative",
-            "a.yaml:4: HealthCheck.Test: must be a line for the shell, or a list from CMD, CMD-SHELL or NONE on",
+            "a.yaml:4: HealthCheck.Test: must be a shell command, or a list that starts with CMD, CMD-SHELL or NONE",
         ],
     ),
     (
@@ -249,9 +250,9 @@ BAD_WORKLOADS = [
             f"a.yaml:7: Devices[1]: {DEVICE}",
             f"a.yaml:8: Devices[2]: {DEVICE}",
             f"a.yaml:9: Devices[3]: {DEVICE}",
-            "a.yaml:11: Devices[5].Host: is not a field here; there are Source, Target and Permissions",
+            "a.yaml:11: Devices[5].Host: unknown field; valid fields are Source, Target and Permissions",
             "a.yaml:11: Devices[5].Source: must be an absolute path such as /dev/fuse",
-            "a.yaml:11: Devices[5].Permissions: must be some of r, w and m, each once",
+            "a.yaml:11: Devices[5].Permissions: must be a combination of r, w and m, without repeats",
             "a.yaml:11: Devices[5]: is the same as Devices[4]",
             "a.yaml:12: Devices[6]: is the same as Devices[4]",
             "a.yaml:13: Devices[7]: must be an object, not a number",
@@ -303,25 +304,25 @@ UNREADABLE = [
     ),
     (
         "Name: w\nImage: i\nCount: .inf\n",
-        ["a.yaml:3: .inf is not a number that JSON has; for a string, put it in quotes"],
+        ["a.yaml:3: .inf is not a valid JSON number; for a string, put it in quotes"],
     ),
     (
         "Name: w\nImage: i\nCount: 1\n<<: {a: b}",
         ["a.yaml:4: merge keys (<<) are not part of YAML 1.2; write the fields out"],
     ),
-    ("a: *x", ["a.yaml:1: the anchor x is not defined above, or holds itself"]),
-    ("a: &x [*x]", ["a.yaml:1: the anchor x is not defined above, or holds itself"]),
-    ("[" * 65, ["a.yaml:1: a document has at most 64 levels"]),
+    ("a: *x", ["a.yaml:1: the anchor x is not defined above, or refers to itself"]),
+    ("a: &x [*x]", ["a.yaml:1: the anchor x is not defined above, or refers to itself"]),
+    ("[" * 65, ["a.yaml:1: a document may have at most 64 levels"]),
     (
         "a: &a [x, x, x]\n" + "".join(f"b{i}: &a [*a, *a, *a, *a]\n" for i in range(20)),
-        [f"a.yaml:7: a YAML file has at most {VALUES_MAX} values, aliases written out"],
+        [f"a.yaml:7: a YAML file may have at most {VALUES_MAX} values after expanding aliases"],
     ),
     ('{"Name": "w" "Image": "i"}', ["a.yaml:1: this is not JSON: expected a comma or }, found '\"'"]),
-    ('{"Name": "w\\ud800", "Image": "i", "Count": 1}', ["a.yaml:1: half a surrogate pair is not a character"]),
+    ('{"Name": "w\\ud800", "Image": "i", "Count": 1}', ["a.yaml:1: an unpaired surrogate is not allowed"]),
     ("{Name: w, Image: i}", ["a.yaml:1: Count: is required"]),
     ("Name: w\nImage: \udcff", ["a.yaml: the file is not UTF-8 text"]),
-    ("#" * 300_000, ["a.yaml: a YAML file has at most 262144 characters, not 300000"]),
-    (" " * 1_100_000, ["a.yaml: a file has at most 1048576 characters, not 1100000"]),
+    ("#" * 300_000, ["a.yaml: a YAML file may have at most 262144 characters, not 300000"]),
+    (" " * 1_100_000, ["a.yaml: a file may have at most 1048576 characters, not 1100000"]),
 ]
 
 
@@ -333,7 +334,7 @@ def test_what_is_wrong_is_told_with_line_path_and_words(text: str, expected: lis
 def test_faults_of_every_document_in_every_file_come_at_once() -> None:
     one, two = WORKLOAD % "Imgae: 1" + "---\n" + GROUP % "Size: -1", '{"Name": "x",\n "Image": ""}'
     assert faults(one, two) == [
-        "a.yaml:4: Imgae: is not a field here; did you mean Image?",
+        "a.yaml:4: Imgae: unknown field; did you mean Image?",
         "a.yaml:8: Properties.Allocation.Size: must not be negative",
         "b.yaml:1: Count: is required",
         "b.yaml:2: Image: must not be empty",

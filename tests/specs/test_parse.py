@@ -241,4 +241,4 @@ def test_the_quickstart_is_what_it_says() -> None:
 @pytest.mark.parametrize("text", ['{"Name": "web", "Image": "web:1"}', "Name: web\nImage: web:1\nCount: 3\n"])
 def test_what_is_of_another_kind_is_told_so_whatever_else_is_wrong_with_it(text: str) -> None:
     _, faults = read([SourceFile("web", text)], Kind.GROUP)
-    assert str(faults[0]) == "web:1: is a workload, and only a group is taken here"
+    assert str(faults[0]) == "web:1: is a workload, but only a group is accepted here"

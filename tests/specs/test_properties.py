@@ -73,8 +73,8 @@ def test_opaque_parts_keep_their_spelling() -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ('{"Memroy":1}', ["Memroy: is not a field here; did you mean Memory?"]),
-        ('{"Network":{"Name":"a","x":1}}', ["Network.x: is not a field here; there are Name and Subnet"]),
+        ('{"Memroy":1}', ["Memroy: unknown field; did you mean Memory?"]),
+        ('{"Network":{"Name":"a","x":1}}', ["Network.x: unknown field; valid fields are Name and Subnet"]),
         ('{"Network":{}}', ["Network.Name: is required"]),
         (
             '{"networks":[{"name":""},{"name":5}]}',
@@ -105,7 +105,7 @@ def test_opaque_parts_keep_their_spelling() -> None:
         ("[]", ["must be an object, not a list"]),
         ('{"Memory":1', ["this is not JSON: expected a comma or }, found the end of the file"]),
         ("{} {}", ["must be one JSON value"]),
-        ('{"Memory":1e999}', ["1e999 is out of the range of numbers"]),
+        ('{"Memory":1e999}', ["1e999 is out of range"]),
     ],
 )
 def test_every_fault_has_its_path_and_words(text: str, expected: list[str]) -> None:

@@ -16,9 +16,9 @@ def told(field: str) -> str:
     ("written", "meant"), [("Cuont", "Count"), ("Nmae", "Name"), ("Prots", "Ports"), ("Imgae", "Image")]
 )
 def test_a_slip_of_the_finger_is_guessed(written: str, meant: str) -> None:
-    assert f"a.yaml:4: {written}: is not a field here; did you mean {meant}?" in told(written)
+    assert f"a.yaml:4: {written}: unknown field; did you mean {meant}?" in told(written)
 
 
 @pytest.mark.parametrize("written", ["Targt", "Published"])
 def test_what_is_like_no_field_here_is_answered_with_those_that_there_are(written: str) -> None:
-    assert f"a.yaml:4: {written}: is not a field here; there are " in told(written)
+    assert f"a.yaml:4: {written}: unknown field; valid fields are " in told(written)

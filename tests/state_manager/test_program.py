@@ -140,7 +140,7 @@ def test_nobody_gets_in_without_a_certificate(files: TlsFiles) -> None:
         refused = manager.curl("/status", identity=())
         assert refused.returncode != 0
         assert "alert" in refused.stderr
-        assert manager.said().count("it shows no client certificate") == 1
+        assert manager.said().count("no client certificate was sent") == 1
 
 
 def test_renewed_files_are_looked_at_when_it_is_told_to(authority: Authority) -> None:
@@ -173,9 +173,9 @@ def test_the_documents_bundle_is_taken(files: TlsFiles) -> None:
         ),
         (
             ("--tlscacert=a", "--tlscert=b", "--tlskey=c", "-swarm-manager=nowhere", "-addr=here"),
-            ['--swarm-manager: "nowhere": want unix:///PATH', "--addr: must be HOST:PORT"],
+            ['--swarm-manager: "nowhere": use unix:///PATH', "--addr: must be HOST:PORT"],
         ),
-        (("--tlscacert=a", "--tlscert=b", "--tlskey=c"), ["can't read the CA of clients "]),
+        (("--tlscacert=a", "--tlscert=b", "--tlskey=c"), ["can't read the client CA "]),
         (
             ("--tlscacert=a", "--tlscert=b", "--tlskey=c", "--swarm-manager=tcp://a:1,tcp://b:1"),
             ["--swarm-manager: takes one endpoint; for several, use `skep serve` with SKEP_CLUSTER"],

@@ -84,14 +84,14 @@ def attempt(lab: Lab, who: str) -> str:
 @pytest.mark.parametrize(
     ("who", "becomes", "reason"),
     [
-        ("without a certificate", HANDSHAKE, "it shows no client certificate"),
-        ("another CA's", HANDSHAKE, "its certificate is not signed by our CA of clients"),
-        ("expired", HANDSHAKE, "its certificate has expired"),
-        ("not yet valid", HANDSHAKE, "its certificate is not valid yet"),
-        ("server only", HANDSHAKE, "its certificate is not for clients"),
-        ("revoked by its role", FORBIDDEN, "the certificate of mal has no role here"),
-        ("TLS 1.1", HANDSHAKE, "it offers no TLS as new as 1.2"),
-        ("plain HTTP", PLAIN, "it speaks plain HTTP"),
+        ("without a certificate", HANDSHAKE, "no client certificate was sent"),
+        ("another CA's", HANDSHAKE, "the client certificate is not signed by the client CA"),
+        ("expired", HANDSHAKE, "the client certificate has expired"),
+        ("not yet valid", HANDSHAKE, "the client certificate is not valid yet"),
+        ("server only", HANDSHAKE, "the certificate is not valid for client authentication"),
+        ("revoked by its role", FORBIDDEN, "the certificate of mal has no valid role"),
+        ("TLS 1.1", HANDSHAKE, "the client does not support TLS 1.2 or later"),
+        ("plain HTTP", PLAIN, "the client uses plain HTTP"),
     ],
 )
 def test_each_is_refused_and_told_once_and_the_server_goes_on(lab: Lab, who: str, becomes: str, reason: str) -> None:

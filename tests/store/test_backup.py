@@ -72,7 +72,7 @@ async def test_an_earlier_backup_is_replaced_and_nothing_else_is(
     await store.put("spec/workload/second", b"two")
     assert back_up(state, tmp_path / "b").specs == 2
     (tmp_path / "letter").write_text("dear ann")
-    for target, error in ((tmp_path / "letter", "is no backup"), (state / "skep.db", "is the store itself")):
+    for target, error in ((tmp_path / "letter", "is not a backup"), (state / "skep.db", "is the store itself")):
         with pytest.raises(RefusedError, match=error):
             back_up(state, target)
     with pytest.raises(RefusedError, match="is a folder"):
@@ -90,7 +90,7 @@ async def test_a_restore_refuses_a_running_server_and_a_folder_that_is_used(
     with pytest.raises(RefusedError, match=f"{state} is in use by process {os.getpid()}"):
         restore(tmp_path / "b", state, force=True)
     await store.close()
-    with pytest.raises(RefusedError, match=r"is not empty \(skep.db\): --force"):
+    with pytest.raises(RefusedError, match=r"is not empty \(skep.db\): use --force"):
         restore(tmp_path / "b", state)
     assert (await documents(state))["spec/workload/web"] == b"newer"
     restore(tmp_path / "b", state, force=True)
@@ -107,7 +107,7 @@ async def test_what_is_no_whole_backup_changes_nothing(store: SqliteStore, state
     (tmp_path / "cut").write_bytes(whole[: len(whole) // 2])
     (tmp_path / "torn").write_bytes(whole[:4096] + b"\xff" * 4096 + whole[8192:])
     for name in ("other", "text", "empty", "cut", "torn", "none"):
-        with pytest.raises(SkepError, match=r"is no backup of skep|is damaged|there is no file"):
+        with pytest.raises(SkepError, match=r"is not a skep backup|is damaged|there is no file"):
             restore(tmp_path / name, state, force=True)
     assert await documents(state) == {"spec/workload/web": b"one"}
 
@@ -129,7 +129,7 @@ async def test_a_store_whose_folder_was_removed_says_so_and_is_written_anew(stor
     assert store.displaced() == ""
     shutil.rmtree(state)
     assert store.displaced() == f"the state directory {state} was removed while skep was running"
-    with pytest.raises(SkepError, match=r"nothing can be written: the state directory .* was removed"):
+    with pytest.raises(SkepError, match=r"cannot write to the store: the state directory .* was removed"):
         await store.put("spec/workload/web", b"lost")
     assert await store.write_anew()
     assert store.displaced() == f"the state directory {state} was replaced while skep was running"

@@ -80,7 +80,7 @@ def test_a_revision_that_was_stored_before_reasons_were_kept_has_none() -> None:
 
 def test_a_document_of_a_newer_skep_is_refused() -> None:
     newer = msgspec.json.encode({"format": 2, "body": {"whatever": True}})
-    with pytest.raises(RefusedError, match="format 2, and this skep knows format 1"):
+    with pytest.raises(RefusedError, match="format 2, but this skep supports format 1"):
         decode(ClusterState, newer)
 
 
@@ -119,7 +119,7 @@ def test_of_a_spec_that_can_not_be_read_the_rest_is_known(value: bytes, why: str
     """The newest revision that can be read stands for it."""
     found = decode_spec(WORKLOAD.key, value)
     assert why in found.fault
-    assert "apply a mended one, or delete the workload" in found.fault
+    assert "apply a corrected spec, or delete the workload" in found.fault
     assert (found.key, found.uid) == (WORKLOAD.key, uid)
     spec = spec_of(found.spec)
     assert isinstance(spec, WorkloadSpec)

@@ -11,7 +11,7 @@ from tests.other_user import as_somebody_else
 
 def test_one_that_lives_is_named_and_one_that_is_gone_is_not(tmp_path: Path) -> None:
     lock = StateLock(tmp_path)
-    with pytest.raises(RefusedError, match=f"of controller lab on this engine are kept from {tmp_path} by process"):
+    with pytest.raises(RefusedError, match=f"of controller lab on this engine are managed from {tmp_path} by process"):
         check_alone("lab", ["/nowhere", str(tmp_path)])
     lock.release()
     check_alone("lab", ["/nowhere", str(tmp_path)])
@@ -28,7 +28,7 @@ def test_what_another_user_keeps_to_himself_may_be_held(tmp_path: Path) -> None:
     private.chmod(0)
     with (
         as_somebody_else(),
-        pytest.raises(RefusedError, match=r"by another user, .*: stop that first, or .* --controller"),
+        pytest.raises(RefusedError, match=r"by another user .*: stop that server first, or .* --controller"),
     ):
         check_alone("lab", [str(private / "skep")])
     private.chmod(0o700)

@@ -56,7 +56,7 @@ def test_a_folder_with_other_things_in_it_keeps_its_mode(tmp_path: Path) -> None
 
 def test_what_another_user_owns_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: SOMEBODY)
-    with pytest.raises(RefusedError, match=rf"belongs to .*, and skep runs as .*: .*chown -R {SOMEBODY} {tmp_path}"):
+    with pytest.raises(RefusedError, match=rf"belongs to .*, but skep runs as .*: .*chown -R {SOMEBODY} {tmp_path}"):
         opened(tmp_path)
     assert not list(tmp_path.iterdir())
 

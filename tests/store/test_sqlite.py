@@ -258,7 +258,7 @@ async def test_a_newer_format_refuses_to_start_and_says_why(path: Path) -> None:
     connection = apsw.Connection(str(path))
     connection.execute(f"PRAGMA user_version = {len(MIGRATIONS) + 1}")
     connection.close()
-    with pytest.raises(RefusedError, match=f"has format {len(MIGRATIONS) + 1}.*newer skep wrote it"):
+    with pytest.raises(RefusedError, match=f"has format {len(MIGRATIONS) + 1}.*newer skep that wrote it"):
         SqliteStore(path)
 
 

@@ -160,7 +160,7 @@ def test_a_user_without_a_home_may_name_another_folder(line: str) -> None:
             f"skep.infrakit.programs.{program} --name held {' '.join(flags)}", place, {"INFRAKIT_PLUGINS_DIR": place}
         )
     assert ended.returncode == 1
-    assert f"listens on {place}/held already" in ended.stderr
+    assert f"is already listening on {place}/held" in ended.stderr
 
 
 def _without_a_home(line: str, place: str, environ: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
@@ -183,7 +183,8 @@ def test_a_name_that_is_held_is_refused_in_one_line(tmp_path: Path) -> None:
         assert second.returncode == 1
         assert second.stdout == ""
         assert second.stderr.splitlines() == [
-            f"instance_file.py: process {program.process.pid} listens on {program.path} already: stop it, or set --name"
+            f"instance_file.py: process {program.process.pid} is already listening on {program.path}: "
+            "stop it, or set --name"
         ]
         assert program.call("Plugin.Implements", {}).status == 200
 
@@ -193,7 +194,7 @@ def test_a_name_that_is_held_is_refused_in_one_line(tmp_path: Path) -> None:
     [
         (("--name", "../out"), "the plugin name '../out' is not a valid file name: set --name"),
         (("--name", ""), "the plugin name '' is not a valid file name: set --name"),
-        (("--name", "x" * 120), "is longer than a socket's path may be (107 bytes): set --name"),
+        (("--name", "x" * 120), "is longer than 107 bytes: set --name"),
     ],
 )
 def test_a_name_that_no_socket_can_have_is_refused(tmp_path: Path, flags: tuple[str, ...], words: str) -> None:
