@@ -18,10 +18,10 @@ from pathlib import Path
 import structlog
 
 from skep.clock import SystemClock
-from skep.controller.clusters import ClusterBook
-from skep.controller.control_plane import Core, Options, World
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.model.machine import InstanceSpec
 from skep.plugins.file import FileInstances
@@ -45,7 +45,7 @@ TIMEOUT_S = 60.0
 class Place:
     """A core that runs, its plugins, and the folder of its machines. `looks` counts listings of the file plugin."""
 
-    core: Core
+    core: ControlPlane
     files: "CountedFiles"
     simulator: SimulatorInstances
     folder: Path
@@ -76,11 +76,11 @@ async def running(resync_s: float = 30.0) -> AsyncIterator[Place]:
     """A core on a new state directory, until the end."""
     with tempfile.TemporaryDirectory() as name:
         state = Path(name) / "state"
-        store, clock, hub, engines = SqliteStore(state / "skep.db"), SystemClock(), Hub(), DockerEngines()
+        store, clock, wakeups, engines = SqliteStore(state / "skep.db"), SystemClock(), Wakeups(), DockerEngines()
         files, simulator = CountedFiles(state / "instances"), SimulatorInstances(clock)
         instances = {"instance-file": files, "instance-simulator": simulator}
-        static = EngineBook((), engines, clock, hub.wake_cluster)
-        world = World(
+        static = StaticClusters((), engines, clock, wakeups.wake_cluster)
+        world = Dependencies(
             store=store,
             clock=clock,
             rng=random.SystemRandom(),
@@ -89,10 +89,10 @@ async def running(resync_s: float = 30.0) -> AsyncIterator[Place]:
             secrets=await StoredSecrets.of(store, state / KEY_FILE),
             engines=engines,
             static=static,
-            clusters=ClusterBook(store, engines, clock, hub.wake_cluster, static),
-            hub=hub,
+            clusters=ClusterRegistry(store, engines, clock, wakeups.wake_cluster, static),
+            wakeups=wakeups,
         )
-        core = Core(world, Options(resync_s=resync_s))
+        core = ControlPlane(world, Options(resync_s=resync_s))
         task = asyncio.create_task(core.run("bench"))
         try:
             await core.ready.wait()

@@ -17,11 +17,11 @@ from tests.sim.world import World as Simulated
 from skep.api.app import create_api
 from skep.api.interface import ImageName, Info
 from skep.api.server import ApiServer
-from skep.controller.clusters import ClusterBook
-from skep.controller.control_plane import Core, Options, World
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub
-from skep.gc_pauses import keep_pauses_short, small_steps
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import Wakeups
+from skep.gc_pauses import collect_while_busy, keep_pauses_short
 from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
 from skep.store.sqlite import SqliteStore
@@ -33,7 +33,7 @@ IMAGE = "web:1"
 class SimulatedFront:
     """The core, and what the process itself answers."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: ControlPlane) -> None:
         self._core = core
 
     def info(self) -> Info:
@@ -46,16 +46,18 @@ class SimulatedFront:
         return getattr(self._core, name)
 
 
-def _core(folder: Path, clusters: int) -> tuple[Core, SqliteStore]:
-    clock, random, hub = SimClock(), Random(1), Hub()
+def _core(folder: Path, clusters: int) -> tuple[ControlPlane, SqliteStore]:
+    clock, random, wakeups = SimClock(), Random(1), Wakeups()
     simulated = Simulated(clock, random)
     names = [f"c{number + 1}" for number in range(clusters)]
     for name in names:
         simulated.add_engine(name, IMAGE)
     store = SqliteStore(folder / "store.db")
     engines = simulated.engines
-    book = EngineBook([StaticCluster(name, (f"sim://{name}",)) for name in names], engines, clock, hub.cluster_changed)
-    world = World(
+    book = StaticClusters(
+        [StaticCluster(name, (f"sim://{name}",)) for name in names], engines, clock, wakeups.cluster_changed
+    )
+    world = Dependencies(
         store=store,
         clock=clock,
         rng=random,
@@ -64,17 +66,17 @@ def _core(folder: Path, clusters: int) -> tuple[Core, SqliteStore]:
         secrets=PlainSecrets(),
         engines=engines,
         static=book,
-        clusters=ClusterBook(store, engines, clock, hub.cluster_changed, book),
-        hub=hub,
+        clusters=ClusterRegistry(store, engines, clock, wakeups.cluster_changed, book),
+        wakeups=wakeups,
     )
-    return Core(world, Options()), store
+    return ControlPlane(world, Options()), store
 
 
 async def _serve(folder: Path, clusters: int) -> None:
     stop = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, stop.set)
     core, store = _core(folder, clusters)
-    steps = asyncio.create_task(small_steps())
+    steps = asyncio.create_task(collect_while_busy())
     running = asyncio.create_task(core.run("bench"))
     await core.ready.wait()
     await ApiServer(folder / SOCKET, create_api(SimulatedFront(core))).serve(stop)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from skep.gc_pauses import IDLE_STEP_S, STEP_S, WHOLE_EVERY_S, Freezer, small_steps
+from skep.gc_pauses import IDLE_STEP_S, STEP_S, WHOLE_EVERY_S, Freezer, collect_while_busy
 
 
 class Loop:
@@ -86,6 +86,6 @@ async def test_the_young_are_looked_at_in_small_steps_while_there_is_work(
         cpu_s += share if len(used) > 1 else share * 4 * seconds
 
     with pytest.raises(asyncio.CancelledError):
-        await small_steps(lambda: cpu_s, sleep)
+        await collect_while_busy(lambda: cpu_s, sleep)
     assert waits == slept
     assert looked_at == [1] * collected

@@ -91,7 +91,7 @@ UNRESERVED = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ012
 """Characters that need no percent-encoding (RFC 3986)."""
 
 
-class AnswerError(Exception):
+class ResponseError(Exception):
     """The response is not valid HTTP."""
 
 
@@ -130,7 +130,7 @@ def read_answer(receive: Callable[[int], bytes]) -> tuple[int, bytes]:
             raise ValueError
         return int(status), _body(source, dict(map(_header, lines)))
     except ValueError as error:
-        raise AnswerError(str(error) or "the response is not HTTP") from error
+        raise ResponseError(str(error) or "the response is not HTTP") from error
 
 
 def _header(line: bytes) -> tuple[bytes, bytes]:

@@ -23,15 +23,15 @@ from skep.api.interface import Info
 from skep.api.server import ApiServer
 from skep.api.tls import Certificates, ServerFiles, TlsServer
 from skep.clock import SystemClock
-from skep.controller.clusters import ClusterBook
-from skep.controller.control_plane import Core, Options, World
-from skep.controller.engines import EngineBook, kind_of
-from skep.controller.event_watch import Hub
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters, kind_of
+from skep.controller.event_watch import Wakeups
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import NodeImages, build_example_image
 from skep.docker.registry_auth import Logins
 from skep.docker.routes import Access, check_for_machines, docker_folder, find_engine, host_tls
-from skep.gc_pauses import keep_pauses_short, small_steps
+from skep.gc_pauses import collect_while_busy, keep_pauses_short
 from skep.http_client import UrlFetch
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.logs import configure
@@ -45,7 +45,7 @@ from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.flavors.zookeeper import ZookeeperFlavor
-from skep.plugins.registry import PluginRegistry, RefusedInstances
+from skep.plugins.registry import PluginRegistry, UnavailableInstances
 from skep.plugins.simulator import SimulatorInstances
 from skep.ports import Engine, Engines, FlavorPlugin, InstancePlugin
 from skep.settings import Settings
@@ -70,10 +70,12 @@ class OwnEngine:
     images: NodeImages
 
 
-class Daemon(Core):
+class Daemon(ControlPlane):
     """The control plane, plus the API calls that concern this host."""
 
-    def __init__(self, world: World, options: Options, settings: Settings, own: OwnEngine | NotFoundError) -> None:
+    def __init__(
+        self, world: Dependencies, options: Options, settings: Settings, own: OwnEngine | NotFoundError
+    ) -> None:
         """`own` is this host's engine, or the error that explains why it has none."""
         super().__init__(world, options)
         self._settings, self._own = settings, own
@@ -132,14 +134,14 @@ async def _serve(settings: Settings, state_dir_with: str) -> bool:
             core = group.create_task(daemon.run(f"{settings.controller} {os.getpid()}"), name="core")
             await daemon.ready.wait()
             beside = [
-                group.create_task(small_steps(), name="garbage"),
+                group.create_task(collect_while_busy(), name="garbage"),
                 group.create_task(_stop_when_displaced(store, stop), name="state directory"),
             ]
             await _serve_api(settings, daemon, certificates, stop)
             for task in (core, *beside):
                 task.cancel()
         is_displaced = bool(store.displaced())
-        if is_displaced and await store.write_anew():
+        if is_displaced and await store.recreate_file():
             log.warning("recreated the state directory", state_dir=str(settings.state_dir))
     log.info("stopped")
     return is_displaced
@@ -185,11 +187,11 @@ async def _serve_api(
 
 
 async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) -> Daemon:
-    engines, hub, clock = _engines(settings), Hub(), SystemClock()
+    engines, wakeups, clock = _engines(settings), Wakeups(), SystemClock()
     stack.push_async_callback(engines.close)
     own = _own_engine_or_error(settings, engines)
-    static = EngineBook(settings.clusters, engines, clock, hub.cluster_changed)
-    clusters = ClusterBook(store, engines, clock, hub.cluster_changed, static)
+    static = StaticClusters(settings.clusters, engines, clock, wakeups.cluster_changed)
+    clusters = ClusterRegistry(store, engines, clock, wakeups.cluster_changed, static)
     instances: dict[str, InstancePlugin] = {
         "instance-docker": await _docker_instances(settings, own, engines),
         "instance-file": FileInstances(_files(settings)),
@@ -200,7 +202,7 @@ async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) 
     stack.push_async_callback(external.close)
     # A combo looks up its flavors in this registry, and handles nested combos itself.
     flavors["flavor-combo"] = ComboFlavor(PluginRegistry(instances, flavors, external))
-    world = World(
+    world = Dependencies(
         store=store,
         clock=clock,
         rng=random.SystemRandom(),
@@ -210,13 +212,13 @@ async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) 
         engines=engines,
         static=static,
         clusters=clusters,
-        hub=hub,
+        wakeups=wakeups,
         mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
     )
     return Daemon(world, _options(settings), settings, own)
 
 
-def _flavors(clusters: ClusterBook, engines: DockerEngines, clock: SystemClock) -> dict[str, FlavorPlugin]:
+def _flavors(clusters: ClusterRegistry, engines: DockerEngines, clock: SystemClock) -> dict[str, FlavorPlugin]:
     """The built-in flavors, except combo."""
     fetch = UrlFetch()
     return {
@@ -281,17 +283,17 @@ async def _docker_instances(
     settings: Settings, own: OwnEngine | NotFoundError, engines: DockerEngines
 ) -> InstancePlugin:
     if isinstance(own, NotFoundError):
-        return RefusedInstances(str(own), out_of_sight=True)
+        return UnavailableInstances(str(own), out_of_sight=True)
     try:
         await check_for_machines(own.engine)
     except RefusedError as error:
-        return RefusedInstances(str(error))
+        return UnavailableInstances(str(error))
 
     async def node_image() -> str:
         return await own.images.ensure(settings.node_image)
 
     instances = DockerInstances(own.engine, engines, settings.controller, settings.state_dir, node_image, SystemClock())
-    check_alone(settings.controller, await instances.other_homes())
+    check_alone(settings.controller, await instances.other_state_dirs())
     return instances
 
 

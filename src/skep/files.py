@@ -15,7 +15,7 @@ LOCK_POLL_S = 0.02
 
 
 @contextmanager
-def alone_in(folder: Path, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
+def lock_folder(folder: Path, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
     """Locks a directory against other processes. Raises UnavailableError on timeout.
 
     The kernel releases the lock if the process dies.

@@ -5,8 +5,8 @@ are therefore frozen (`gc.freeze`), and the next one scans only newer objects. R
 objects. Once an hour everything is unfrozen, so that cycles are collected too.
 
 Python triggers a collection by the net growth in objects. A reconcile that changes nothing replaces old objects with
-new ones, so tens of thousands of young objects can pile up. `small_steps` collects them ten times a second while the
-process is busy.
+new ones, so tens of thousands of young objects can pile up. `collect_while_busy` collects them ten times a second while
+the process is busy.
 """
 
 import asyncio
@@ -43,7 +43,7 @@ BUSY = 0.1
 """The share of a core that counts as busy. Below it, Python's own trigger is enough."""
 
 
-async def small_steps(
+async def collect_while_busy(
     cpu_s: Callable[[], float] = time.process_time, sleep: Callable[[float], Awaitable[object]] = asyncio.sleep
 ) -> Never:
     """Collects the young generations while busy, until cancelled. `cpu_s` returns the process's CPU time."""

@@ -187,7 +187,7 @@ class Engine(Protocol):
 
 
 @runtime_checkable
-class Reveals(Protocol):
+class InspectsContainers(Protocol):
     """Engines that can report a container's full configuration and rename it."""
 
     async def container_origin(self, container: str) -> ContainerOrigin | None:
@@ -273,7 +273,7 @@ class HoldsImages(Protocol):
 
 
 @runtime_checkable
-class Lasting(Protocol):
+class UpdatesInPlace(Protocol):
     """Plugins that can change some properties of a machine in place."""
 
     def lasting(self, properties: RawJson) -> RawJson:
@@ -281,7 +281,7 @@ class Lasting(Protocol):
 
 
 @runtime_checkable
-class Places(Protocol):
+class ChecksLogicalIds(Protocol):
     """Instance plugins that restrict logical IDs."""
 
     async def check_ids(self, properties: RawJson, logical_ids: Sequence[str]) -> None:
@@ -297,7 +297,7 @@ class HoldsAddresses(Protocol):
 
 
 @runtime_checkable
-class Neighbours(Protocol):
+class ChecksGroupConflicts(Protocol):
     """Instance plugins whose groups can conflict with each other."""
 
     def clash(self, properties: RawJson, other: RawJson) -> str:

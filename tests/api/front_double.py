@@ -1,4 +1,4 @@
-"""A small Front without a world: it keeps what is applied, and shows what a test lets it show."""
+"""A small ControlPlaneApi without a world: it keeps what is applied, and shows what a test lets it show."""
 
 import asyncio
 import json

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.server import SEND_BYTES, Patience
+from skep.api.server import SEND_BYTES, ServerTimeouts
 from skep.model.state import Event
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Answer, Running, running
 
-BRIEF = Patience(request_s=0.3, stuck_s=0.3)
+BRIEF = ServerTimeouts(request_s=0.3, stuck_s=0.3)
 
 
 @pytest.fixture

@@ -5,7 +5,7 @@ from random import Random
 from typing import Any
 
 from skep.api.interface import ImageName, Info
-from skep.controller.control_plane import Core
+from skep.controller.control_plane import ControlPlane
 from skep.model.engine import StaticCluster
 from skep.specs.parse import SourceFile
 from tests.sim.controller import Life, Simulation, managers, texts, workload
@@ -43,7 +43,7 @@ class WholeFront:
         return f"skep/{which}:1"
 
     @property
-    def core(self) -> Core:
+    def core(self) -> ControlPlane:
         assert self._life is not None
         return self._life.core
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from skep.certificates.folder import CertificateFolder
-from skep.files import alone_in
+from skep.files import lock_folder
 from tests.certificates.samples import NOW_S, client, content, with_ca
 
 
@@ -67,7 +67,7 @@ def test_what_another_process_is_writing_is_waited_for(folder: CertificateFolder
     """Nobody takes for left over what is about to be finished."""
     made: list[str] = []
     thread = threading.Thread(target=lambda: made.append(client(folder).state))
-    with alone_in(folder.path):
+    with lock_folder(folder.path):
         thread.start()
         draft = folder.path / ".bob.abcdefgh.new"
         draft.mkdir()

@@ -11,7 +11,7 @@ import pytest
 from skep.cli.output import Table
 from skep.cli.resources import description
 from skep.cli.tables import replicas, state_of
-from skep.controller.reconciler import Seen
+from skep.controller.reconciler import LastReconcile
 from skep.controller.replica_views import Now
 from skep.controller.revisions import begin
 from skep.controller.views import described, key_view
@@ -64,7 +64,7 @@ async def _view(scene: Scene) -> KeyView:
     observed = replace(observed, members=tuple(replace(m, well_s=60.0 * m.healthy) for m in observed.members))
     made = plan(resolved.desired, observed, books, now_s)
     stated = conditions(resolved.desired, observed, books, made, (), WALL_S, now_s)
-    seen = Seen(resolved.desired, observed, made, resolved.actuator, "lab", now_s)
+    seen = LastReconcile(resolved.desired, observed, made, resolved.actuator, "lab", now_s)
     record, now = replace(record, conditions=stated), Now(now_s, WALL_S)
     return await described(key_view(document, record, seen, now, scene.trouble), seen, record, now)
 

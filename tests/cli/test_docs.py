@@ -7,7 +7,7 @@ import pytest
 from skep.cli import certs, plugins, status, tables
 from skep.cli.commands import COMMANDS
 from skep.cli.output import Table
-from skep.cli.tables import TROUBLES
+from skep.cli.tables import PROBLEM_STATES
 from skep.model.plan import NoteKind
 from skep.model.state import ConditionType
 from tests.cli.shell import GOLDEN
@@ -41,7 +41,7 @@ def test_the_columns_that_are_printed_are_listed(name: str) -> None:
 
 
 def test_every_state_is_explained() -> None:
-    for word in ("Ready", "Pending", "Progressing", "Removing", *(word for _, _, word in TROUBLES)):
+    for word in ("Ready", "Pending", "Progressing", "Removing", *(word for _, _, word in PROBLEM_STATES)):
         assert f"| {word} |" in TROUBLESHOOTING
 
 

@@ -16,7 +16,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from skep.blocking_http import AnswerError, quoted, read_answer, read_json, write_json, write_request
+from skep.blocking_http import ResponseError, quoted, read_answer, read_json, write_json, write_request
 
 SRC = str(Path(__file__).parents[2] / "src")
 HEADS = (b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n", b"HTTP/1.0 404 Not Found\r\n", b"HTTP/1.1 503\r\n")
@@ -79,7 +79,7 @@ def _by_library(raw: bytes) -> tuple[int, bytes]:
     ],
 )
 def test_what_is_no_answer_is_told_apart(raw: bytes) -> None:
-    with pytest.raises(AnswerError):
+    with pytest.raises(ResponseError):
         read_answer(_pieces(raw, []))
 
 

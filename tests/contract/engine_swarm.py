@@ -8,8 +8,8 @@ import pytest
 from skep.model.engine import Node, Service
 from skep.model.errors import (
     ConflictError,
-    MadeAnewError,
     NotFoundError,
+    RecreateRequiredError,
     RejectedError,
     SpecRefusedError,
     UnavailableError,
@@ -337,7 +337,7 @@ async def the_mode_of_a_service_is_not_changed_and_the_rest_is_looked_at_first(b
     await bed.manager.create_service(service_spec(bed, service))
     now = await found(bed, service)
     everywhere = service_spec(bed, service) | {"Mode": {"Global": {}}}
-    with pytest.raises(MadeAnewError):
+    with pytest.raises(RecreateRequiredError):
         await bed.manager.update_service(now.id, now.version, everywhere)
     with pytest.raises(SpecRefusedError) as refusal:
         await bed.manager.update_service(now.id, now.version, everywhere | {"Name": "a.b"})

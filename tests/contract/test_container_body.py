@@ -11,15 +11,15 @@ import pytest
 
 from skep.clock import SystemClock
 from skep.controller.adoption import Adoptions
-from skep.controller.container_workloads import ContainerLevel
-from skep.controller.engines import EngineBook
+from skep.controller.container_workloads import ContainerBackend
+from skep.controller.engines import StaticClusters
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import build_example_image
 from skep.model.engine import StaticCluster
 from skep.model.errors import NoImageError, RejectedError
 from skep.model.spec import Device, Gpus, HealthCheck, Mount, Port, Resources, WorkloadSpec
 from skep.model.state import Limits, Member, Phase, Record
-from skep.planner.container_spec import is_like, render
+from skep.planner.container_spec import matches_body, render
 from skep.store.memory import MemoryStore
 from tests.controller.lab import creation, document_of
 from tests.engines.host import HostEngine
@@ -48,8 +48,8 @@ async def spec(engine: DockerEngine) -> AsyncIterator[WorkloadSpec]:
 async def create(host_engine: HostEngine) -> AsyncIterator[Create]:
     """Makes one container of a workload, and gives the only one that is seen then."""
     engines = DockerEngines()
-    book = EngineBook([StaticCluster("real", (host_engine.endpoint,))], engines, SystemClock(), lambda name: None)
-    level = ContainerLevel(book, Adoptions(MemoryStore(), None), PlainSecrets(), "contract", Limits(), 4)
+    book = StaticClusters([StaticCluster("real", (host_engine.endpoint,))], engines, SystemClock(), lambda name: None)
+    level = ContainerBackend(book, Adoptions(MemoryStore(), None), PlainSecrets(), "contract", Limits(), 4)
 
     async def advance(phase: Phase) -> None:
         """Nobody writes it down."""
@@ -137,7 +137,7 @@ async def test_a_container_tells_whether_it_was_made_of_a_spec(
     async def fits(member: Member, wanted: WorkloadSpec) -> bool:
         made = await engine.container_origin(member.id)
         assert made is not None
-        return is_like(render(wanted, IMAGE, "contract"), made.container, made.image)
+        return matches_body(render(wanted, IMAGE, "contract"), made.container, made.image)
 
     plain, full = await create(spec), everything(spec)
     assert await fits(plain, spec)

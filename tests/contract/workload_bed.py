@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol, TypeVar
 
-from skep.controller.control_plane import Core
+from skep.controller.control_plane import ControlPlane
 from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.model.engine import ClusterKind, Container
 from skep.model.spec import Key, Kind
@@ -39,7 +39,7 @@ class Replica:
 class Running(Protocol):
     """A controller process."""
 
-    core: Core
+    core: ControlPlane
 
     async def kill(self) -> None:
         """It ends and says nothing."""

@@ -5,11 +5,11 @@ import random
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 
-from skep.controller.clusters import ClusterBook
+from skep.controller.clusters import ClusterRegistry
 from skep.controller.container_inventory import CLASSIC_AGE_S
-from skep.controller.control_plane import Core, Options, World
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import Wakeups
 from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
 from skep.ports import Clock, Engines
@@ -20,7 +20,7 @@ from tests.sim.controller import PlainSecrets
 class CoreLife:
     """A core of this process."""
 
-    def __init__(self, core: Core) -> None:
+    def __init__(self, core: ControlPlane) -> None:
         self.core = core
         self._task = asyncio.create_task(core.run("contract"), name="core")
 
@@ -45,10 +45,10 @@ def lives(
 
 def _core(
     engines: Engines, static: Sequence[StaticCluster], store: MemoryStore, options: Options, clock: Clock
-) -> Core:
-    hub = Hub()
-    book = EngineBook(static, engines, clock, hub.cluster_changed)
-    world = World(
+) -> ControlPlane:
+    wakeups = Wakeups()
+    book = StaticClusters(static, engines, clock, wakeups.cluster_changed)
+    world = Dependencies(
         store=store,
         clock=clock,
         rng=random.Random(),
@@ -57,7 +57,7 @@ def _core(
         secrets=PlainSecrets(),
         engines=engines,
         static=book,
-        clusters=ClusterBook(store, engines, clock, hub.cluster_changed, book),
-        hub=hub,
+        clusters=ClusterRegistry(store, engines, clock, wakeups.cluster_changed, book),
+        wakeups=wakeups,
     )
-    return Core(world, options)
+    return ControlPlane(world, options)

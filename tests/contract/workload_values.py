@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 from skep.model.engine import ClusterKind, architecture
-from skep.ports import Reveals
+from skep.ports import InspectsContainers
 from tests.contract.workload_bed import Bed, Check, Replica, name
 
 ARCHITECTURES = ["node.platform.arch==AMD64", "node.platform.arch!=arm64", "node.platform.os==Linux"]
@@ -19,7 +19,7 @@ TEXTS = {
 
 
 async def _made(bed: Bed, replica: Replica) -> Mapping[str, Any]:
-    origin = await cast("Reveals", bed.engines[replica.engine]).container_origin(replica.id)
+    origin = await cast("InspectsContainers", bed.engines[replica.engine]).container_origin(replica.id)
     assert origin is not None
     return origin.container
 

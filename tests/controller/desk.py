@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 from random import Random
 
-from skep.controller.admission import Destinations, Harm, Validator
-from skep.controller.clusters import ClusterBook, Topology
-from skep.controller.commands import Intake
-from skep.controller.conflicts import Clashes
-from skep.controller.engines import EngineBook
-from skep.controller.preview import Consequences
-from skep.controller.repository import Catalog, Journal
+from skep.controller.admission import ClusterKinds, SafetyCheck, Validator
+from skep.controller.clusters import ClusterRegistry, Topology
+from skep.controller.commands import Commands
+from skep.controller.conflicts import ConflictCheck
+from skep.controller.engines import StaticClusters
+from skep.controller.preview import EffectPredictor
+from skep.controller.repository import EventLog, SpecCatalog
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
 from skep.model.state import Record
@@ -31,8 +31,8 @@ class Desk:
         self.store, clock = MemoryStore(), SimClock()
         self.world = world = World(clock, Random(1))
         named = [StaticCluster(name, (f"sim://{name}",)) for name in static]
-        book = EngineBook(named, world.engines, clock, lambda name: None)
-        self.clusters = clusters = ClusterBook(self.store, world.engines, clock, lambda name: None, book)
+        book = StaticClusters(named, world.engines, clock, lambda name: None)
+        self.clusters = clusters = ClusterRegistry(self.store, world.engines, clock, lambda name: None, book)
         flavors = {
             "flavor-swarm": SwarmFlavor(clusters, world.engines, clock),
             "flavor-vanilla": VanillaFlavor(),
@@ -40,23 +40,23 @@ class Desk:
         self.plugins = plugins = PluginRegistry({"instance-sim": world.instances}, flavors)
         self.woken: list[Key] = []
         self.topology = Topology(plugins, clusters.standing)
-        self.catalog = Catalog(self.store, 10)
-        self.journal = journal = Journal(self.store, clock, 100)
+        self.catalog = SpecCatalog(self.store, 10)
+        self.event_log = event_log = EventLog(self.store, clock, 100)
         uids = iter(range(1000))
-        validator = Validator(plugins, Destinations(self.catalog, self.topology, book))
+        validator = Validator(plugins, ClusterKinds(self.catalog, self.topology, book))
         self.failed: set[Key] = set()
-        self.intake = Intake(
+        self.commands = Commands(
             self.catalog,
             self.topology,
             validator,
-            journal,
+            event_log,
             clock,
             lambda: f"uid-{next(uids)}",
             self.woken.append,
             self.failed.__contains__,
-            Harm(self.catalog, self.topology, plugins, clusters, book, self._record),
-            Clashes(self.catalog, self.topology, plugins, book),
-            Consequences(self.topology, lambda key: None, self._record),
+            SafetyCheck(self.catalog, self.topology, plugins, clusters, book, self._record),
+            ConflictCheck(self.catalog, self.topology, plugins, book),
+            EffectPredictor(self.topology, lambda key: None, self._record),
         )
 
     async def _record(self, key: Key) -> Record:
@@ -64,7 +64,7 @@ class Desk:
         return Record(key)
 
     async def apply(self, *documents: object) -> list[tuple[str, str, int]]:
-        changes = await self.intake.apply([file(*documents)], "ann")
+        changes = await self.commands.apply([file(*documents)], "ann")
         return [(c.key, c.change, c.generation) for c in changes]
 
 

@@ -4,8 +4,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable
 
-from skep.controller.engines import EngineBook
-from skep.model.engine import ClusterSight, EngineInfo, EngineState, StaticCluster
+from skep.controller.engines import StaticClusters
+from skep.model.engine import ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import UnavailableError
 from tests.sim.loop import SimClock, run
 
@@ -33,18 +33,18 @@ class Place:
         self.clock, self.asked = SimClock(), Counter[str]()
         self.answers: dict[str, EngineInfo | Exception | None] = dict.fromkeys(endpoints, answer)
         self.told: list[str] = []
-        self.book = EngineBook([StaticCluster("lab", endpoints)], self, self.clock, self.told.append)  # type: ignore[arg-type]
+        self.book = StaticClusters([StaticCluster("lab", endpoints)], self, self.clock, self.told.append)  # type: ignore[arg-type]
 
     def engine(self, endpoint: str) -> "Asked":
         return Asked(self, endpoint)
 
-    async def sight(self) -> ClusterSight:
+    async def sight(self) -> ClusterSnapshot:
         return await self.book.sight("lab")
 
     async def states(self) -> dict[str, EngineState]:
         return {e.source: e for e in (await self.sight()).engines}
 
-    async def watched(self, seconds: float) -> ClusterSight:
+    async def watched(self, seconds: float) -> ClusterSnapshot:
         """As turns that look each second do."""
         for _ in range(int(seconds)):
             await self.sight()

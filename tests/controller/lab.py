@@ -8,10 +8,10 @@ from random import Random
 
 from skep.controller.adoption import Adoptions
 from skep.controller.backend import Resolved
-from skep.controller.container_workloads import ContainerLevel
+from skep.controller.container_workloads import ContainerBackend
 from skep.controller.containers import ContainerActuator
-from skep.controller.engines import EngineBook
-from skep.controller.ownership import Keepers, Lives
+from skep.controller.engines import StaticClusters
+from skep.controller.ownership import Lives, OwnerProbes
 from skep.model.engine import Container, EngineInfo, Image, StaticCluster
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
@@ -49,7 +49,7 @@ class Lab:
         self.late_s: dict[str, float] = {}
         self.cached: dict[str, Sequence[Container]] = {}
         self.is_more: dict[str, Mapping[str, object]] = {}
-        self.book = EngineBook(
+        self.book = StaticClusters(
             [StaticCluster("lab", tuple(f"{SCHEME}{n}" for n in names))], LabEngines(self), self.clock, self.told.append
         )
         self.store = MemoryStore()
@@ -58,12 +58,12 @@ class Lab:
 
     def ask(self, lives: Lives) -> None:
         """From now on containers of other lives are taken over where nobody keeps them. `lives`: those kept here."""
-        self.adoptions = Adoptions(self.store, None, Keepers(self.clock, "skep", lives))
+        self.adoptions = Adoptions(self.store, None, OwnerProbes(self.clock, "skep", lives))
         self.level = self.new_level()
 
-    def new_level(self) -> ContainerLevel:
+    def new_level(self) -> ContainerBackend:
         """As after a restart: nothing is remembered."""
-        return ContainerLevel(self.book, self.adoptions, PlainSecrets(), "skep", Limits(), 4)
+        return ContainerBackend(self.book, self.adoptions, PlainSecrets(), "skep", Limits(), 4)
 
     def host(self, name: str) -> Host | None:
         return self.hosts.get(name)

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from skep.controller.clusters import ClusterBook, Formers
-from skep.controller.engines import EngineBook
+from skep.controller.clusters import ClusterRegistry, Formers
+from skep.controller.engines import StaticClusters
 from skep.model.engine import StaticCluster
 from skep.model.errors import NotReadyError, StaleTermError
 from skep.model.machine import InstanceSpec
@@ -32,8 +32,8 @@ class Town:
 
     def set_up(self, *static: StaticCluster) -> None:
         """A controller with these clusters in its settings."""
-        self.static = EngineBook(static, self.world.engines, self.clock, lambda name: None)
-        self.book = ClusterBook(self.store, self.world.engines, self.clock, self.changed.append, self.static)
+        self.static = StaticClusters(static, self.world.engines, self.clock, lambda name: None)
+        self.book = ClusterRegistry(self.store, self.world.engines, self.clock, self.changed.append, self.static)
 
     async def machine(self, address: str, init: str) -> Machine:
         spec = InstanceSpec(b"{}", {"skep.request": address}, init.format(address=address), address)  # type: ignore[arg-type]
@@ -299,7 +299,7 @@ def test_a_cluster_stands_while_it_has_a_document() -> None:
     async def body(town: Town, machines: list[Machine]) -> None:
         await town.book.claim_bootstrap("managers", "a")
         assert town.book.standing() == {"prod", "managers"}
-        again = ClusterBook(town.store, town.world.engines, town.clock, town.changed.append, town.static)
+        again = ClusterRegistry(town.store, town.world.engines, town.clock, town.changed.append, town.static)
         await again.begin(await town.store.acquire("next"))
         assert again.standing() == {"prod", "managers"}
         await again.forget("managers")

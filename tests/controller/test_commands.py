@@ -45,7 +45,7 @@ def test_the_log_tells_a_reason_only_where_one_was_given() -> None:
     async def body(desk: Desk) -> None:
         with capture_logs() as lines:
             await desk.apply(workers(2))
-            await desk.intake.scale(WORKERS, 3, "ann", "more room")
+            await desk.commands.scale(WORKERS, 3, "ann", "more room")
         told = [line.get("why", "none") for line in lines if line["event"] == "spec accepted"]
         assert told == ["none", "more room"]
 
@@ -55,7 +55,7 @@ def test_the_log_tells_a_reason_only_where_one_was_given() -> None:
 def test_what_was_adopted_is_unchanged_when_the_same_is_applied_without_the_flag() -> None:
     async def body(desk: Desk) -> None:
         documents = [file(workload())]
-        adopted = await desk.intake.apply(documents, "ann", ApplyOptions(adopt=True))
+        adopted = await desk.commands.apply(documents, "ann", ApplyOptions(adopt=True))
         assert [(c.change, c.generation) for c in adopted] == [("created", 1)]
         assert await desk.apply(workload()) == [("workload/web", "unchanged", 1)]
         (document,) = await desk.catalog.list()
@@ -162,8 +162,8 @@ def test_the_one_manager_that_is_left_is_one_of_those_that_there_are() -> None:
 def test_managers_do_not_come_back_before_they_are_gone() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(managers(3), workers(1))
-        await desk.intake.remove(WORKERS, "ann", False)
-        await desk.intake.remove(MANAGERS, "ann", False)
+        await desk.commands.remove(WORKERS, "ann", False)
+        await desk.commands.remove(MANAGERS, "ann", False)
         with pytest.raises(RefusedError, match="Apply the spec again when the deletion is complete"):
             await desk.apply(managers(3))
         assert await desk.apply(workers(1)) == [("group/workers", "created", 3)]
@@ -175,7 +175,7 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
     async def body(desk: Desk) -> None:
         async def apply(image: str, generation: int | None) -> int:
             options = ApplyOptions(why="the sale", if_generation=generation)
-            (change,) = await desk.intake.apply([file(workload(image=image))], "bob", options)
+            (change,) = await desk.commands.apply([file(workload(image=image))], "bob", options)
             return change.generation
 
         assert await apply("web:1", 0) == 1
@@ -185,13 +185,13 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
                 r"workload/web is at generation 1 by bob: the sale; generation 0 requires that it does not exist",
             ),
             (apply("web:2", 4), r"workload/web is at generation 1 by bob: the sale; generation 4 was expected"),
-            (desk.intake.scale(WEB, 9, "ann", if_generation=2), "is at generation 1"),
-            (desk.intake.rollback(WEB, None, "ann", if_generation=2), "is at generation 1"),
-            (desk.intake.remove(WEB, "ann", False, if_generation=2), "is at generation 1"),
-            (desk.intake.delete([file(workload())], "ann", False, if_generation=2), "is at generation 1"),
-            (desk.intake.free(WEB, "ann", if_generation=2), "is at generation 1"),
+            (desk.commands.scale(WEB, 9, "ann", if_generation=2), "is at generation 1"),
+            (desk.commands.rollback(WEB, None, "ann", if_generation=2), "is at generation 1"),
+            (desk.commands.remove(WEB, "ann", False, if_generation=2), "is at generation 1"),
+            (desk.commands.delete([file(workload())], "ann", False, if_generation=2), "is at generation 1"),
+            (desk.commands.free(WEB, "ann", if_generation=2), "is at generation 1"),
             (
-                desk.intake.delete([file(workload("other"))], "ann", False, if_generation=2),
+                desk.commands.delete([file(workload("other"))], "ann", False, if_generation=2),
                 "workload/other does not exist",
             ),
         ]
@@ -201,8 +201,8 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
         (document,) = await desk.catalog.list()
         assert (document.generation, document.removed) == (1, False)
         assert await apply("web:2", 1) == 2
-        assert (await desk.intake.scale(WEB, 9, "ann", if_generation=2)).generation == 3
-        (gone,) = await desk.intake.remove(WEB, "ann", False, if_generation=3)
+        assert (await desk.commands.scale(WEB, 9, "ann", if_generation=2)).generation == 3
+        (gone,) = await desk.commands.remove(WEB, "ann", False, if_generation=3)
         assert gone.generation == 4
         assert await apply("web:2", 0) == 5
 
@@ -214,7 +214,7 @@ def test_a_condition_on_the_generation_goes_with_one_key() -> None:
         with pytest.raises(
             InvalidError, match="ifGeneration: requires exactly one group or workload, but the files contain 2"
         ):
-            await desk.intake.apply([file(workers(1), workload())], "ann", ApplyOptions(if_generation=0))
+            await desk.commands.apply([file(workers(1), workload())], "ann", ApplyOptions(if_generation=0))
         assert not await desk.catalog.list()
 
     at_a_desk(body)
@@ -223,8 +223,8 @@ def test_a_condition_on_the_generation_goes_with_one_key() -> None:
 def test_scaling_loses_nothing_of_what_is_applied_at_the_same_moment() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload(count=1))
-        scaled = [desk.intake.scale(WEB, count, "ann") for count in range(2, 5)]
-        await asyncio.gather(*scaled, desk.intake.retry(WEB, "ann"), desk.apply(workload(count=1, image="web:2")))
+        scaled = [desk.commands.scale(WEB, count, "ann") for count in range(2, 5)]
+        await asyncio.gather(*scaled, desk.commands.retry(WEB, "ann"), desk.apply(workload(count=1, image="web:2")))
         (document,) = await desk.catalog.list()
         assert (document.generation, b'"Image":"web:2"' in document.spec) == (6, True)
 
@@ -246,9 +246,9 @@ def test_managers_are_not_removed_under_those_who_live_on_their_cluster() -> Non
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1), workload())
         with pytest.raises(RefusedError, match="still used by group/workers, workload/web"):
-            await desk.intake.remove(MANAGERS, "ann", False)
+            await desk.commands.remove(MANAGERS, "ann", False)
         assert not any(d.removed for d in await desk.catalog.list())
-        changes = await desk.intake.remove(MANAGERS, "ann", True)
+        changes = await desk.commands.remove(MANAGERS, "ann", True)
         assert [c.key for c in changes] == ["workload/web", "group/managers", "group/workers"]
         assert all(d.removed for d in await desk.catalog.list())
 
@@ -258,10 +258,10 @@ def test_managers_are_not_removed_under_those_who_live_on_their_cluster() -> Non
 def test_everything_may_go_together_and_what_is_not_there_is_left_out() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1))
-        changes = await desk.intake.delete([file(managers(1), workers(1), workload())], "ann", False)
+        changes = await desk.commands.delete([file(managers(1), workers(1), workload())], "ann", False)
         assert [c.key for c in changes] == ["group/managers", "group/workers"]
         with pytest.raises(NotFoundError, match="no workload web"):
-            await desk.intake.remove(WEB, "ann", False)
+            await desk.commands.remove(WEB, "ann", False)
 
     at_a_desk(body)
 
@@ -269,8 +269,8 @@ def test_everything_may_go_together_and_what_is_not_there_is_left_out() -> None:
 def test_scaling_changes_the_count_and_nothing_else() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workers(1), workload(count=2, image="web:2"))
-        assert (await desk.intake.scale(WORKERS, 4, "ann")).generation == 2
-        assert (await desk.intake.scale(WEB, 7, "ann")).generation == 2
+        assert (await desk.commands.scale(WORKERS, 4, "ann")).generation == 2
+        assert (await desk.commands.scale(WEB, 7, "ann")).generation == 2
         assert await desk.apply(workers(4), workload(count=7, image="web:2")) == [
             ("group/workers", "unchanged", 2),
             ("workload/web", "unchanged", 2),
@@ -290,7 +290,7 @@ def test_what_has_no_count_is_not_scaled(documents: list[object], key: Key, word
     async def body(desk: Desk) -> None:
         await desk.apply(*documents)
         with pytest.raises(RefusedError, match=words):
-            await desk.intake.scale(key, 3, "ann")
+            await desk.commands.scale(key, 3, "ann")
 
     at_a_desk(body)
 
@@ -298,11 +298,11 @@ def test_what_has_no_count_is_not_scaled(documents: list[object], key: Key, word
 def test_what_is_being_removed_is_not_scaled_and_no_count_is_negative() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workers(1), workload())
-        await desk.intake.remove(WORKERS, "ann", False)
+        await desk.commands.remove(WORKERS, "ann", False)
         with pytest.raises(RefusedError, match="is being deleted"):
-            await desk.intake.scale(WORKERS, 3, "ann")
+            await desk.commands.scale(WORKERS, 3, "ann")
         with pytest.raises(InvalidError):
-            await desk.intake.scale(WEB, -1, "ann")
+            await desk.commands.scale(WEB, -1, "ann")
 
     at_a_desk(body)
 
@@ -348,11 +348,11 @@ def test_what_is_freed_is_forgotten_and_comes_back_as_the_same() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload())
         before = await desk.catalog.require(WEB)
-        change = await desk.intake.free(WEB, "bob")
+        change = await desk.commands.free(WEB, "bob")
         assert (change.key, change.change, change.generation) == ("workload/web", "freed", 1)
         assert await desk.catalog.list() == ()
         with pytest.raises(NotFoundError):
-            await desk.intake.free(WEB, "bob")
+            await desk.commands.free(WEB, "bob")
         assert await desk.apply(workload()) == [("workload/web", "created", 2)]
         again = await desk.catalog.require(WEB)
         assert (again.uid, again.lives, len(again.history)) == (before.uid, (), 2)
@@ -366,9 +366,9 @@ def test_what_was_freed_and_then_removed_comes_back_as_another() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload())
         first = await desk.catalog.require(WEB)
-        await desk.intake.free(WEB, "ann")
+        await desk.commands.free(WEB, "ann")
         await desk.apply(workload())
-        await desk.intake.remove(WEB, "ann", False)
+        await desk.commands.remove(WEB, "ann", False)
         await desk.catalog.forget(WEB, 3)
         await desk.apply(workload())
         assert (await desk.catalog.require(WEB)).uid != first.uid
@@ -381,7 +381,7 @@ def test_managers_that_others_need_may_be_freed() -> None:
 
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1), workers(1), workload())
-        assert (await desk.intake.free(MANAGERS, "ann")).change == "freed"
+        assert (await desk.commands.free(MANAGERS, "ann")).change == "freed"
         assert {d.key for d in await desk.catalog.list()} == {WORKERS, WEB}
 
     at_a_desk(body)
@@ -392,8 +392,8 @@ def test_a_group_that_is_being_removed_may_be_freed() -> None:
 
     async def body(desk: Desk) -> None:
         await desk.apply(managers(1))
-        await desk.intake.remove(MANAGERS, "ann", False)
-        assert (await desk.intake.free(MANAGERS, "ann")).change == "freed"
+        await desk.commands.remove(MANAGERS, "ann", False)
+        assert (await desk.commands.free(MANAGERS, "ann")).change == "freed"
         assert await desk.catalog.list() == ()
 
     at_a_desk(body)
@@ -405,7 +405,7 @@ def test_a_retry_is_a_new_generation_of_the_same_spec() -> None:
     async def body(desk: Desk) -> None:
         await desk.apply(workload(count=4))
         desk.woken.clear()
-        change = await desk.intake.retry(WEB, "bob")
+        change = await desk.commands.retry(WEB, "bob")
         document = await desk.catalog.require(WEB)
         assert (change.change, change.generation, desk.woken) == ("configured", 2, [WEB])
         assert (document.history[0].who, document.history[0].spec) == ("bob", document.history[1].spec)
@@ -417,15 +417,15 @@ def test_what_is_being_removed_is_not_retried_and_freeing_it_ends_the_removal() 
     """W23: what its cluster holds up for ever can be left to itself; an apply of the name is another life (W22)."""
 
     async def body(desk: Desk) -> None:
-        for act in (desk.intake.free, desk.intake.retry):
+        for act in (desk.commands.free, desk.commands.retry):
             with pytest.raises(NotFoundError, match="there is no workload web"):
                 await act(WEB, "ann")
         await desk.apply(workload())
         first = await desk.catalog.require(WEB)
-        await desk.intake.remove(WEB, "ann", False)
+        await desk.commands.remove(WEB, "ann", False)
         with pytest.raises(RefusedError, match="is being deleted"):
-            await desk.intake.retry(WEB, "ann")
-        await desk.intake.free(WEB, "ann")
+            await desk.commands.retry(WEB, "ann")
+        await desk.commands.free(WEB, "ann")
         assert await desk.catalog.get(WEB) is None
         await desk.apply(workload())
         again = await desk.catalog.require(WEB)
@@ -447,7 +447,7 @@ def test_others_get_their_turn_between_the_specs_of_one_request() -> None:
                 await asyncio.sleep(0)
 
         waiting = asyncio.create_task(others())
-        await desk.intake.read([file(managers(1), workers(1), workload())])
+        await desk.commands.read([file(managers(1), workers(1), workload())])
         waiting.cancel()
         assert turns >= 3
 

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.reconciler import Seen
+from skep.controller.reconciler import LastReconcile
 from skep.controller.replica_views import Now, hosts_of, names_of
 from skep.controller.views import described, key_view
-from skep.model.engine import ClusterKind, ClusterSight, Container, EngineState
+from skep.model.engine import ClusterKind, ClusterSnapshot, Container, EngineState
 from skep.model.plan import ActionKind, Plan, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Entry, Failure, Ledger, Record
@@ -22,7 +22,7 @@ async def page(lab: Lab, ledger: Ledger | None = None, spec: WorkloadSpec = WEB,
     resolved = await lab.resolve(spec, **more)
     observed = await resolved.actuator.observe(resolved.desired)
     plan = Plan(resolved.desired.key, 1)
-    seen = Seen(resolved.desired, observed, plan, resolved.actuator, "lab", lab.clock.monotonic_s())
+    seen = LastReconcile(resolved.desired, observed, plan, resolved.actuator, "lab", lab.clock.monotonic_s())
     record = Record(spec.key, observed_generation=1, ledger=ledger or Ledger())
     now = Now(lab.clock.monotonic_s(), 61.0)
     return await described(key_view(document_of(spec, **more), record, seen, now), seen, record, now)
@@ -100,15 +100,15 @@ def test_a_row_says_where_it_is_and_where_it_answers() -> None:
     ],
 )
 def test_ports_are_published_on_the_engines_host(endpoint: str, host: str | None) -> None:
-    sight = ClusterSight("lab", ClusterKind.ENGINE, (EngineState("alpha", endpoint),))
+    sight = ClusterSnapshot("lab", ClusterKind.ENGINE, (EngineState("alpha", endpoint),))
     assert hosts_of(sight).get("alpha") == host
     assert hosts_of(replace(sight, kind=ClusterKind.CLASSIC)) == {}
 
 
 def test_an_engine_that_only_its_url_tells_apart_is_shown_by_its_hosts_name() -> None:
-    def sight(*engines: tuple[str, str]) -> ClusterSight:
+    def sight(*engines: tuple[str, str]) -> ClusterSnapshot:
         states = tuple(EngineState(source, source, hostname=hostname) for source, hostname in engines)
-        return ClusterSight("lab", ClusterKind.ENGINE, states)
+        return ClusterSnapshot("lab", ClusterKind.ENGINE, states)
 
     assert names_of(sight(("unix:///a.sock", "edge-1"))) == {"unix:///a.sock": "edge-1"}
     assert names_of(sight(("unix:///a.sock", "edge-1"), ("unix:///b.sock", "edge-1"))) == {}

@@ -199,13 +199,13 @@ def test_what_events_tell_of_is_taken_once_by_those_whose_it_is() -> None:
     async def main() -> None:
         book = Place("tcp://a:1", "tcp://b:1").book
         for container in ("one", "two", "one"):
-            book.befell("lab", "a", container)
-        assert book.take_befallen("lab", "a", {"one", "three"}) == ["one"]
-        assert book.take_befallen("lab", "a", {"one"}) == []
-        assert book.take_befallen("lab", "b", {"two"}) == []
+            book.mark_changed("lab", "a", container)
+        assert book.pop_changed("lab", "a", {"one", "three"}) == ["one"]
+        assert book.pop_changed("lab", "a", {"one"}) == []
+        assert book.pop_changed("lab", "b", {"two"}) == []
         for number in range(2000):
-            book.befell("lab", "a", str(number))
-        assert len(book.take_befallen("lab", "a", {"two", *map(str, range(2000))})) == 1000
+            book.mark_changed("lab", "a", str(number))
+        assert len(book.pop_changed("lab", "a", {"two", *map(str, range(2000))})) == 1000
 
     run(main)
 
@@ -214,10 +214,10 @@ def test_what_an_event_called_destroyed_is_known_to_be_gone_on_its_engine_alone(
     async def main() -> None:
         book = Place("tcp://a:1", "tcp://b:1").book
         book.destroyed("lab", "a", "one")
-        book.befell("lab", "a", "two")
+        book.mark_changed("lab", "a", "two")
         assert book.is_destroyed("lab", "a", "one")
         assert not book.is_destroyed("lab", "a", "two")
         assert not book.is_destroyed("lab", "b", "one")
-        assert book.take_befallen("lab", "a", {"one", "two"}) == ["one", "two"]
+        assert book.pop_changed("lab", "a", {"one", "two"}) == ["one", "two"]
 
     run(main)

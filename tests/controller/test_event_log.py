@@ -2,7 +2,7 @@
 
 import asyncio
 
-from skep.controller.repository import Journal
+from skep.controller.repository import EventLog
 from skep.model.errors import UnavailableError
 from skep.store.memory import MemoryStore
 from tests.controller.values import WEB
@@ -20,19 +20,19 @@ class Moody(MemoryStore):
         return await super().put(key, value, version=version, term=term)
 
 
-async def loaded(store: MemoryStore, kept: int = 3) -> Journal:
-    journal = Journal(store, SimClock(), kept)
-    await journal.load()
-    return journal
+async def loaded(store: MemoryStore, kept: int = 3) -> EventLog:
+    event_log = EventLog(store, SimClock(), kept)
+    await event_log.load()
+    return event_log
 
 
 def test_the_next_controller_goes_on_counting() -> None:
     async def body() -> None:
         store = MemoryStore()
-        journal = await loaded(store)
+        event_log = await loaded(store)
         for n in range(5):
-            journal.say(WEB, "Missing", f"event {n}")
-        await journal.flush()
+            event_log.say(WEB, "Missing", f"event {n}")
+        await event_log.flush()
         again = await loaded(store)
         assert [e.message for e in again.since(0)] == ["event 2", "event 3", "event 4"]
         assert again.say(WEB, "Missing", "one more").seq == 6
@@ -44,10 +44,10 @@ def test_the_next_controller_goes_on_counting() -> None:
 def test_no_more_events_are_stored_than_are_kept() -> None:
     async def body() -> None:
         store = MemoryStore()
-        journal = await loaded(store)
+        event_log = await loaded(store)
         for n in range(10):
-            journal.say(WEB, "Missing", f"event {n}")
-            await journal.flush()
+            event_log.say(WEB, "Missing", f"event {n}")
+            await event_log.flush()
         assert len(await store.list("event/")) == 3
 
     run(body)
@@ -56,13 +56,13 @@ def test_no_more_events_are_stored_than_are_kept() -> None:
 def test_what_could_not_be_written_is_written_later() -> None:
     async def body() -> None:
         store = Moody()
-        journal = await loaded(store)
+        event_log = await loaded(store)
         store.away = True
-        journal.say(WEB, "Missing", "event 1")
-        await journal.flush()
+        event_log.say(WEB, "Missing", "event 1")
+        await event_log.flush()
         store.away = False
-        journal.say(WEB, "Missing", "event 2")
-        await journal.flush()
+        event_log.say(WEB, "Missing", "event 2")
+        await event_log.flush()
         assert [e.message for e in (await loaded(store)).since(0)] == ["event 1", "event 2"]
 
     run(body)
@@ -71,14 +71,14 @@ def test_what_could_not_be_written_is_written_later() -> None:
 def test_what_many_keys_say_at_once_is_written_once() -> None:
     async def body() -> None:
         store = Slow()
-        journal = await loaded(store, kept=1000)
-        await asyncio.gather(*(say(journal, n) for n in range(300)))
+        event_log = await loaded(store, kept=1000)
+        await asyncio.gather(*(say(event_log, n) for n in range(300)))
         assert store.puts == 300
         assert [e.message for e in (await loaded(store, kept=1000)).since(0)] == [f"event {n}" for n in range(300)]
 
-    async def say(journal: Journal, number: int) -> None:
-        journal.say(WEB, "Missing", f"event {number}")
-        await journal.flush()
+    async def say(event_log: EventLog, number: int) -> None:
+        event_log.say(WEB, "Missing", f"event {number}")
+        await event_log.flush()
 
     run(body)
 
@@ -86,10 +86,10 @@ def test_what_many_keys_say_at_once_is_written_once() -> None:
 def test_an_event_and_the_end_of_the_oldest_are_asked_of_the_store_together() -> None:
     async def body() -> None:
         store = Slow()
-        journal = await loaded(store, kept=1)
+        event_log = await loaded(store, kept=1)
         for n in range(2):
-            journal.say(WEB, "Missing", f"event {n}")
-            await journal.flush()
+            event_log.say(WEB, "Missing", f"event {n}")
+            await event_log.flush()
         assert store.ended_during_puts == 1
 
     run(body)

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from skep.controller.clusters import ClusterBook
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub, Watch
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import EventWatch, Wakeups
 from skep.model.engine import EngineEvent, EngineInfo, StaticCluster
 from skep.model.errors import UnavailableError
 from skep.model.spec import Key, Kind
@@ -64,13 +64,13 @@ class Tower:
     """A watch over the cluster `lab`, on which `web` and `db` live. `woken` are the keys, in order."""
 
     def __init__(self, *sources: Source) -> None:
-        self.clock, self.hub, self.woken = SimClock(), Hub(), list[Key]()
+        self.clock, self.wakeups, self.woken = SimClock(), Wakeups(), list[Key]()
         self.sources = {f"tcp://e{n}:1": source for n, source in enumerate(sources)}
         static = [StaticCluster("lab", tuple(self.sources))]
-        self.book = EngineBook(static, self, self.clock, self.hub.cluster_changed)  # type: ignore[arg-type]
-        clusters = ClusterBook(MemoryStore(), self, self.clock, self.hub.cluster_changed, self.book)  # type: ignore[arg-type]
-        self.watch = Watch(self.hub, clusters, self.book, self.clock, "us")
-        self.hub.attach(self.woken.append, lambda cluster: (WEB, DB) if cluster == "lab" else ())
+        self.book = StaticClusters(static, self, self.clock, self.wakeups.cluster_changed)  # type: ignore[arg-type]
+        clusters = ClusterRegistry(MemoryStore(), self, self.clock, self.wakeups.cluster_changed, self.book)  # type: ignore[arg-type]
+        self.watch = EventWatch(self.wakeups, clusters, self.book, self.clock, "us")
+        self.wakeups.attach(self.woken.append, lambda cluster: (WEB, DB) if cluster == "lab" else ())
 
     def engine(self, endpoint: str) -> Source:
         self.sources[endpoint].endpoint = endpoint

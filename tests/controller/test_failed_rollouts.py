@@ -5,7 +5,7 @@ from typing import Literal
 import pytest
 
 from skep.controller.reconciler import FailedRollouts
-from skep.controller.repository import Records
+from skep.controller.repository import RecordRepository
 from skep.controller.revisions import as_settled
 from skep.model.errors import StaleTermError, UnavailableError
 from skep.model.plan import ActionKind
@@ -37,10 +37,10 @@ async def _answered(
     await desk.apply(workload("web", 2, "web:1") | first)
     await desk.apply(workload("web", 2, "web:2"))
     clock = SimClock()
-    records = Records(store or desk.store, clock, term)
+    records = RecordRepository(store or desk.store, clock, term)
     await records.read(WEB)
     desired = Desired(WEB, 2, 2, "f", numbered=True, limits=Limits(failure_action=action))
-    rolls = FailedRollouts(desk.catalog, records, desk.journal, clock)
+    rolls = FailedRollouts(desk.catalog, records, desk.event_log, clock)
     assert await rolls.answer(await desk.catalog.require(WEB), SETTLED, desired, "1 of 2 failed")
     return await desk.catalog.require(WEB)
 

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.controller.clusters import Place, Topology
-from skep.controller.group_readiness import STANDSTILL_S, Groups, Standing, is_newer
+from skep.controller.group_readiness import STANDSTILL_S, GroupReadiness, KeyState, is_newer
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Entry, Ledger, Record, Revision, Role
@@ -26,9 +26,9 @@ class Placed(Topology):
         return (Place(WORKERS, "blue", Role.WORKER, removed=False),)
 
 
-def standing(settled: int, *kinds: ActionKind) -> Standing:
+def standing(settled: int, *kinds: ActionKind) -> KeyState:
     entries = tuple(Entry(f"r{n}", kind, Reason.OUTDATED, 2) for n, kind in enumerate(kinds))
-    return Standing(None, Record(WORKERS, settled=settled, ledger=Ledger(entries)), "")
+    return KeyState(None, Record(WORKERS, settled=settled, ledger=Ledger(entries)), "")
 
 
 @pytest.mark.parametrize(
@@ -46,15 +46,15 @@ def standing(settled: int, *kinds: ActionKind) -> Standing:
     ids=["settled", "healing", "draining", "new", "given images", "making", "rolling", "elsewhere"],
 )
 def test_an_update_waits_for_machines_that_move_and_not_for_those_that_stand_still(
-    stands: Standing, cluster: str, at_once: str, later: str
+    stands: KeyState, cluster: str, at_once: str, later: str
 ) -> None:
     async def main() -> None:
         clock = SimClock()
 
-        async def ask(key: Key) -> Standing:
+        async def ask(key: Key) -> KeyState:
             return stands
 
-        groups = Groups(Placed(), ask, clock)
+        groups = GroupReadiness(Placed(), ask, clock)
         assert await groups.moves(cluster, [GROUP]) == at_once
         await clock.sleep(STANDSTILL_S)
         assert await groups.moves(cluster, [GROUP]) == later

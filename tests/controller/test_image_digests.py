@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from skep.controller.image_digests import fixed_on_swarm
+from skep.controller.image_digests import pin_on_swarm
 from skep.model.engine import Image
 from skep.model.state import Record
 from skep.ports import Engine
@@ -48,7 +48,7 @@ def test_a_silent_registry_holds_up_no_image_that_was_brought(
 ) -> None:
     async def main() -> None:
         async with asyncio.timeout(within_s):
-            record = await fixed_on_swarm(document_of(), Record(WEB.key), IMAGE, cast("Engine", Manager(held, late_s)))
+            record = await pin_on_swarm(document_of(), Record(WEB.key), IMAGE, cast("Engine", Manager(held, late_s)))
         assert record.image == expected
 
     run(main)

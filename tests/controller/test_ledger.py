@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from skep.controller.ledger import Outcome, Sight, advance, begin, forgive, settle
+from skep.controller.ledger import Observation, Outcome, advance, begin, forgive, settle
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.plan import Action, ActionKind, Reason
 from skep.model.state import EVERYTHING, Entry, Failure, Life, Member, Phase, Role
@@ -25,7 +25,7 @@ BLIND = sight(silent=frozenset({EVERYTHING}))
 class Row:
     name: str
     entry: Entry
-    sight: Sight
+    sight: Observation
     stays: bool
     again: bool = False
     phase: Phase = Phase.BEGUN

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.ledger import Outcome, Sight, forgive, settle
+from skep.controller.ledger import Observation, Outcome, forgive, settle
 from skep.model.errors import NoImageError, RejectedError, UnavailableError
 from skep.model.plan import ActionKind
 from skep.model.state import EVERYTHING, Desired, Entry, Failure, Ledger, Life, Limits, Member, Phase, Record, Setbacks
@@ -42,12 +42,12 @@ def books(*entries: Entry, failures: tuple[Failure, ...] = (), streak: int = 0) 
     return Ledger(entries, failures, "", streak)
 
 
-def look(*members: Member, outcomes: tuple[Outcome, ...] = (), desired: Desired = WEB, **seen: object) -> Sight:
+def look(*members: Member, outcomes: tuple[Outcome, ...] = (), desired: Desired = WEB, **seen: object) -> Observation:
     found = sight(*members, wanted=desired, outcomes=outcomes)
     return replace(found, observed=replace(found.observed, **seen))  # type: ignore[arg-type]
 
 
-def after(before: Ledger, seen: Sight, now_s: float = NOW_S) -> Ledger:
+def after(before: Ledger, seen: Observation, now_s: float = NOW_S) -> Ledger:
     return settle(before, seen, now_s, 0.5).ledger
 
 
@@ -92,7 +92,7 @@ def test_other_ends_are_not_counted(why: str, seen: tuple[Member, ...], entries:
         ("its key is removed", look(dead("1"), desired=replace(WEB, removed=True)), False),
     ],
 )
-def test_a_count_ends_when_its_slot_has_proven_itself_or_is_gone(why: str, seen: Sight, stays: bool) -> None:
+def test_a_count_ends_when_its_slot_has_proven_itself_or_is_gone(why: str, seen: Observation, stays: bool) -> None:
     assert bool(after(books(failures=(ends("1"),)), seen).failures) is stays
 
 
@@ -213,7 +213,7 @@ def test_a_source_is_not_doubted_for_ever() -> None:
         ("what it made is there and was not told", made("1"), look(there("1")), True),
     ],
 )
-def test_a_creation_that_was_cut_off(why: str, entry: Entry, seen: Sight, stays: bool) -> None:
+def test_a_creation_that_was_cut_off(why: str, entry: Entry, seen: Observation, stays: bool) -> None:
     """W26, W28, F3."""
     assert bool(after(books(entry), seen).entries) is stays
 
@@ -242,7 +242,7 @@ FIVE_TRIES = Failure("a", CREATE, 5, 200.0, "no space left on device", "r1")
     ids=lambda given: given if isinstance(given, str) else "",
 )
 def test_w34_a_source_is_given_up_for_a_creation_that_it_never_answers(
-    why: str, failures: tuple[Failure, ...], seen: Sight, stays: bool
+    why: str, failures: tuple[Failure, ...], seen: Observation, stays: bool
 ) -> None:
     """Its disk may be full: it answers 500, and lists well."""
     assert bool(after(books(made("1"), failures=failures), seen).entries) is stays
@@ -361,7 +361,7 @@ CREATED = there("1", life=Life.STOPPED, healthy=False)
     ],
     ids=lambda given: given if isinstance(given, str) else "",
 )
-def test_w34_what_is_held_against_a_source(what: str, before: Ledger, seen: Sight, counted: list[str]) -> None:
+def test_w34_what_is_held_against_a_source(what: str, before: Ledger, seen: Observation, counted: list[str]) -> None:
     settled = after(before, seen)
     assert settled.setbacks == tuple(Setbacks(source, (NOW_S,)) for source in counted)
     assert after(settled, replace(seen, outcomes={}), NOW_S + 1).setbacks == settled.setbacks

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.ledger import Outcome, Sight, settle
+from skep.controller.ledger import Observation, Outcome, settle
 from skep.model.state import Entry
 from tests.controller.test_ledger_of_containers import NOW_S, SILENT, WEB, books, dead, look, made, there
 from tests.controller.values import creation, desired
@@ -36,6 +36,6 @@ FAILED = tuple(Outcome(f"r{n}", 99.0, SILENT) for n in (1, 2, 3))
     ids=lambda given: given if isinstance(given, str) else "",
 )
 def test_no_more_creations_are_carried_on_than_there_is_room_for(
-    why: str, entries: tuple[Entry, ...], seen: Sight, kept: list[str]
+    why: str, entries: tuple[Entry, ...], seen: Observation, kept: list[str]
 ) -> None:
     assert [e.request for e in settle(books(*entries), seen, NOW_S, 0.5).ledger.entries] == kept, why

@@ -133,10 +133,10 @@ async def test_a_question_is_answered_by_who_keeps_the_life_and_by_nobody_else(l
 
     lab.ask(lives)
     engine = lab.book.engine("lab", "alpha")
-    assert lab.adoptions.keepers is not None
+    assert lab.adoptions.owner_probes is not None
     for uid, is_left in (("u1", False), ("u2", True)):
         await engine.create_network({"Name": f"{PREFIX}{uid}"})
-        await lab.adoptions.keepers.hear(f"{PREFIX}{uid}", engine)
+        await lab.adoptions.owner_probes.hear(f"{PREFIX}{uid}", engine)
         names = {network.name for network in lab.hosts["alpha"].networks.values()}
         assert (f"{PREFIX}{uid}" in names) == is_left
 

@@ -7,9 +7,9 @@ from random import Random
 
 from skep.controller.backend import Resolved
 from skep.controller.clusters import Topology
-from skep.controller.preview import Consequences, Preview
+from skep.controller.preview import EffectPredictor, Preview
 from skep.controller.reconciler import Actions, Reconciler
-from skep.controller.repository import Author, Catalog, Journal, Records
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
 from skep.model.spec import FileRef, Key, WorkloadSpec
 from skep.model.state import Record
 from skep.model.views import PlanView
@@ -24,7 +24,7 @@ ANN = Author("ann", 0.0)
 
 
 class Engines:
-    """Implements control.levels.Level for workloads on the lab's engines."""
+    """Implements Backend for workloads on the lab's engines."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab = lab
@@ -40,20 +40,20 @@ class Bench:
     def __init__(self, group: asyncio.TaskGroup, *engines: str) -> None:
         self.lab, self.store = Lab(*engines), MemoryStore()
         clock = self.lab.clock
-        self.catalog = Catalog(self.store, 10)
+        self.catalog = SpecCatalog(self.store, 10)
         actions = Actions(group, clock, lambda key: None)
         reconciler = Reconciler(
             Engines(self.lab),
             self.catalog,
-            Records(self.store, clock, 1),
-            Journal(self.store, clock, 100),
+            RecordRepository(self.store, clock, 1),
+            EventLog(self.store, clock, 100),
             actions,
             clock,
             Random(1),
         )
         topology = Topology(PluginRegistry({}, {}))
-        consequences = Consequences(topology, reconciler.seen, self._record)
-        self.preview = Preview(self.catalog, lambda kind: reconciler, consequences, lambda key: False)
+        predictor = EffectPredictor(topology, reconciler.seen, self._record)
+        self.preview = Preview(self.catalog, lambda kind: reconciler, predictor, lambda key: False)
 
     async def _record(self, key: Key) -> Record:
         return Record(key)

@@ -9,9 +9,9 @@ import pytest
 
 from skep.controller.backend import Resolved
 from skep.controller.containers import ContainerActuator
-from skep.controller.reconciler import Actions, Reconciler, Turn
+from skep.controller.reconciler import Actions, Reconciler, ReconcileResult
 from skep.controller.replica_views import Now
-from skep.controller.repository import Author, Catalog, Journal, Records
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
 from skep.controller.views import key_view
 from skep.model.errors import SkepError, StaleTermError, UnavailableError
 from skep.model.state import ConditionType, Record
@@ -24,7 +24,7 @@ from tests.sim.loop import run
 
 
 class Plugged:
-    """Implements control.levels.Level: on the lab's engine, by way of something that can be away."""
+    """Implements Backend: on the lab's engine, by way of something that can be away."""
 
     def __init__(self, lab: Lab) -> None:
         self._lab, self.away = lab, False
@@ -43,11 +43,11 @@ class Desk:
     def __init__(self, group: asyncio.TaskGroup) -> None:
         self.lab, self.store = Lab("alpha"), (store := MemoryStore())
         clock, self.level = self.lab.clock, Plugged(self.lab)
-        self.catalog, self.records = Catalog(store, 10), Records(store, clock, 1)
-        self.journal, actions = Journal(store, clock, 100), Actions(group, clock, lambda key: None)
-        self.reconciler = Reconciler(self.level, self.catalog, self.records, self.journal, actions, clock, Random(1))
+        self.catalog, self.records = SpecCatalog(store, 10), RecordRepository(store, clock, 1)
+        self.event_log, actions = EventLog(store, clock, 100), Actions(group, clock, lambda key: None)
+        self.reconciler = Reconciler(self.level, self.catalog, self.records, self.event_log, actions, clock, Random(1))
 
-    async def turn(self) -> Turn:
+    async def turn(self) -> ReconcileResult:
         return await self.reconciler.reconcile(WEB.key)
 
     async def settle(self) -> None:
@@ -102,7 +102,7 @@ def test_a_turn_that_fails_writes_what_was_said_unless_somebody_else_numbers_the
             await desk.settle()
             before = len(await desk.store.list("event/"))
             desk.level.away, desk.level.error = True, error
-            desk.journal.say(WEB.key, "Configured", "generation 2")
+            desk.event_log.say(WEB.key, "Configured", "generation 2")
             with pytest.raises(error):
                 await desk.turn()
             assert len(await desk.store.list("event/")) == before + written

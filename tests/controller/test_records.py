@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from skep.controller.repository import Records
+from skep.controller.repository import RecordRepository
 from skep.model.errors import BugError, ConflictError, RefusedError, StaleTermError, UnavailableError
 from skep.model.state import Phase, Record
 from skep.planner.restarts import RESTART_CAP_S
@@ -14,8 +14,8 @@ from tests.controller.values import WEB, WORKERS, creation, failure, ledger
 from tests.sim.loop import SimClock, run
 
 
-async def begun(store: MemoryStore, clock: SimClock | None = None) -> Records:
-    return Records(store, clock or SimClock(), await store.acquire("test"))
+async def begun(store: MemoryStore, clock: SimClock | None = None) -> RecordRepository:
+    return RecordRepository(store, clock or SimClock(), await store.acquire("test"))
 
 
 async def version(store: MemoryStore) -> int:
@@ -101,7 +101,7 @@ class SlowStore(MemoryStore):
 MANY = [f"r{number}" for number in range(100)]
 
 
-async def begun_with_many(store: MemoryStore) -> Records:
+async def begun_with_many(store: MemoryStore) -> RecordRepository:
     records = await begun(store)
     await records.read(WORKERS)
     await records.write(Record(WORKERS, 1, ledger=ledger(*map(creation, MANY))))

@@ -6,7 +6,7 @@ from itertools import pairwise
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.controller.repository import Author, Catalog
+from skep.controller.repository import Author, SpecCatalog
 from skep.controller.revisions import kept, revision_at, same_but_for_count
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Spec, WorkloadSpec
 from skep.model.state import Record, Revision
@@ -89,7 +89,7 @@ def test_the_newest_ten_templates_and_the_ones_that_are_needed_are_always_there(
 async def test_the_template_that_all_members_followed_outlives_any_number_of_others() -> None:
     """W47: what the record names is gone back to, if need be."""
     store = MemoryStore()
-    specs = Catalog(store, MOST)
+    specs = SpecCatalog(store, MOST)
     for n in range(1, 40):
         await specs.write(WEB, web(n), Author("ann", float(n)), uid="u")
         if n == 3:
@@ -100,7 +100,7 @@ async def test_the_template_that_all_members_followed_outlives_any_number_of_oth
 
 
 async def test_groups_keep_their_templates_whatever_their_size() -> None:
-    specs = Catalog(MemoryStore(), MOST)
+    specs = SpecCatalog(MemoryStore(), MOST)
 
     def spec(size: int, *names: str, script: str = "") -> Spec:
         plugin = replace(PLUGIN, properties=f'{{"Init":"{script}"}}'.encode())
@@ -121,7 +121,7 @@ async def test_a_history_that_an_earlier_skep_filled_with_counts_is_read_and_goe
     older = tuple(Revision(g, "ann", float(g), web(2, g)) for g in range(20, 10, -1))
     stored = encode(SpecDocument(WEB, "u", 20, False, web(2, 20), older))
     await store.put(spec_path(WEB), stored)
-    specs = Catalog(store, MOST)
+    specs = SpecCatalog(store, MOST)
     await specs.write(WEB, web(3, 20), Author("bob", 1.0), uid="u")
     for n in range(21, 60):
         document = await specs.write(WEB, web(3, n), Author("bob", 1.0), uid="u")

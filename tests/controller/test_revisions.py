@@ -124,12 +124,12 @@ def test_what_changed_is_told_as_users_write_it(before: Spec, after: Spec, told:
 
 def test_each_revision_says_who_when_why_and_what() -> None:
     async def body(desk: Desk) -> None:
-        await desk.intake.apply([file(workload("web", 3, "web:1"))], "ann", ApplyOptions(why="first"))
-        await desk.intake.apply([file(workload("web", 3, "web:2"))], "bob", ApplyOptions(why="the fix"))
-        await desk.intake.scale(WEB, 5, "cid", "the sale")
-        await desk.intake.retry(WEB, "ann")
-        await desk.intake.remove(WEB, "bob", False, why="over")
-        await desk.intake.apply([file(workload("web", 1, "web:3"))], "ann")
+        await desk.commands.apply([file(workload("web", 3, "web:1"))], "ann", ApplyOptions(why="first"))
+        await desk.commands.apply([file(workload("web", 3, "web:2"))], "bob", ApplyOptions(why="the fix"))
+        await desk.commands.scale(WEB, 5, "cid", "the sale")
+        await desk.commands.retry(WEB, "ann")
+        await desk.commands.remove(WEB, "bob", False, why="over")
+        await desk.commands.apply([file(workload("web", 1, "web:3"))], "ann")
         revisions = history_view(await desk.catalog.require(WEB), str)
         assert [(r.generation, r.who, r.why, r.removed, r.changed) for r in revisions] == [
             (6, "ann", "", False, ()),
@@ -139,7 +139,7 @@ def test_each_revision_says_who_when_why_and_what() -> None:
             (2, "bob", "the fix", False, ("Image web:1 -> web:2",)),
             (1, "ann", "first", False, ()),
         ]
-        told = [event.message for event in desk.journal.since(0)]
+        told = [event.message for event in desk.event_log.since(0)]
         assert told[1:3] == ["generation 2 by bob: the fix", "generation 3 by cid: the sale"]
         assert (told[3], told[4]) == ("generation 4 by ann", "generation 5 by bob: over")
 

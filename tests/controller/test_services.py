@@ -7,8 +7,8 @@ from typing import Any, cast
 
 import pytest
 
-from skep.controller.clusters import ClusterBook
-from skep.controller.engines import EngineBook
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.engines import StaticClusters
 from skep.controller.ownership import Owner
 from skep.controller.services import SLOT, ServiceActuator, Timers, Workload
 from skep.model.engine import Node, Service, Task
@@ -79,8 +79,8 @@ def member(
         lab = Lab("alpha")
         await lab.clock.sleep(at_s)
         engines, told = FakeEngines(lab), list[str]()
-        static = EngineBook([], engines, lab.clock, told.append)
-        book = ClusterBook(MemoryStore(), engines, lab.clock, told.append, static)
+        static = StaticClusters([], engines, lab.clock, told.append)
+        book = ClusterRegistry(MemoryStore(), engines, lab.clock, told.append, static)
         engine = cast("Engine", OneService(service, shown, nodes))
         workload = Workload(spec, "lab", Owner("skep", "u1"), engine, {}, adopt=False, gone=False, formed=True)
         actuator = ServiceActuator(workload, book, lab.clock, Random(1), timers)
@@ -368,8 +368,8 @@ def carried_out(
     async def main() -> tuple[tuple[str, ...], JsonObject]:
         lab = Lab("alpha")
         engines, told = FakeEngines(lab), list[str]()
-        static = EngineBook([], engines, lab.clock, told.append)
-        book = ClusterBook(MemoryStore(), engines, lab.clock, told.append, static)
+        static = StaticClusters([], engines, lab.clock, told.append)
+        book = ClusterRegistry(MemoryStore(), engines, lab.clock, told.append, static)
         labels = cast("Mapping[str, str]", live["Labels"])
         engine = OneService(replace(SERVICE, labels=labels, spec=live), tasks("new", "new"), ())
         reached, asked = cast("Engine", engine), {"adopt": False, **more}

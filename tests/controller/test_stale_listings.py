@@ -1,6 +1,6 @@
 """What a classic Swarm manager may not show yet (semantics.md 5.4, F9)."""
 
-from skep.controller.container_inventory import REMEMBERED_MAX, Hidden
+from skep.controller.container_inventory import REMEMBERED_MAX, UnlistedContainers
 
 
 class Time:
@@ -15,7 +15,7 @@ class Time:
 
 def test_what_was_made_may_be_hidden_while_a_memory_lasts() -> None:
     time = Time()
-    hidden = Hidden(75.0, time, unknown_before=False)
+    hidden = UnlistedContainers(75.0, time, unknown_before=False)
     hidden.made("id", "request")
     assert hidden.may_hide("id")
     assert hidden.may_be_done("request")
@@ -29,7 +29,7 @@ def test_what_was_made_may_be_hidden_while_a_memory_lasts() -> None:
 
 def test_w26_a_creation_without_an_answer_may_be_done_until_it_is_listed() -> None:
     time = Time()
-    hidden = Hidden(75.0, time, unknown_before=False)
+    hidden = UnlistedContainers(75.0, time, unknown_before=False)
     hidden.unanswered("one")
     hidden.unanswered("two")
     assert hidden.any()
@@ -42,7 +42,7 @@ def test_w26_a_creation_without_an_answer_may_be_done_until_it_is_listed() -> No
 
 def test_after_a_restart_anything_may_have_been_done_for_a_while() -> None:
     time = Time()
-    hidden = Hidden(75.0, time, unknown_before=True)
+    hidden = UnlistedContainers(75.0, time, unknown_before=True)
     assert hidden.any()
     assert hidden.may_be_done("any")
     time.now_s += 76
@@ -51,7 +51,7 @@ def test_after_a_restart_anything_may_have_been_done_for_a_while() -> None:
 
 def test_what_showed_and_does_not_any_more_may_be_there_for_as_long() -> None:
     time = Time()
-    hidden = Hidden(75.0, time, unknown_before=False)
+    hidden = UnlistedContainers(75.0, time, unknown_before=False)
     assert hidden.misses("id")
     time.now_s += 74
     assert hidden.misses("id")
@@ -64,7 +64,7 @@ def test_what_showed_and_does_not_any_more_may_be_there_for_as_long() -> None:
 
 
 def test_an_engine_that_answers_for_itself_hides_nothing() -> None:
-    hidden = Hidden(0.0, Time(), unknown_before=True)
+    hidden = UnlistedContainers(0.0, Time(), unknown_before=True)
     hidden.made("id", "request")
     hidden.unanswered("request")
     assert not hidden.is_possible
@@ -72,7 +72,7 @@ def test_an_engine_that_answers_for_itself_hides_nothing() -> None:
 
 
 def test_only_so_many_are_remembered() -> None:
-    hidden = Hidden(75.0, Time(), unknown_before=False)
+    hidden = UnlistedContainers(75.0, Time(), unknown_before=False)
     for number in range(3000):
         hidden.made(f"id {number}", f"request {number}")
     assert not hidden.may_hide("id 0")
@@ -82,7 +82,7 @@ def test_only_so_many_are_remembered() -> None:
 def test_what_nobody_misses_any_more_does_not_count_against_what_is_missed_now() -> None:
     """As what skep removed itself while it was missed."""
     time = Time()
-    hidden = Hidden(75.0, time, unknown_before=False)
+    hidden = UnlistedContainers(75.0, time, unknown_before=False)
     for number in range(REMEMBERED_MAX + 1):
         hidden.misses(f"id {number}")
     assert not hidden.misses("another")

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from skep.controller.repository import Author, Catalog, found
+from skep.controller.repository import Author, SpecCatalog, find_document
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.specs.canonical import to_json
@@ -14,8 +14,8 @@ from tests.controller.values import WEB, WORKERS
 ANN = Author("ann", 5.0)
 
 
-def catalog(history: int = 10) -> Catalog:
-    return Catalog(MemoryStore(), history)
+def catalog(history: int = 10) -> SpecCatalog:
+    return SpecCatalog(MemoryStore(), history)
 
 
 def web(version: int) -> bytes:
@@ -110,11 +110,11 @@ async def test_a_document_is_found_in_a_listing_by_its_key() -> None:
         await specs.write(key, web(1), ANN, uid="u")
     world = await specs.list()
     for key in keys:
-        document = found(world, key)
+        document = find_document(world, key)
         assert document is not None
         assert document.key == key
-    assert [found(world, Key(Kind.GROUP, name)) for name in ("", "0", "a-", "c", "~")] == [None] * 5
-    assert found((), WEB) is None
+    assert [find_document(world, Key(Kind.GROUP, name)) for name in ("", "0", "a-", "c", "~")] == [None] * 5
+    assert find_document((), WEB) is None
 
 
 class Yielding(MemoryStore):
@@ -127,7 +127,7 @@ class Yielding(MemoryStore):
 
 async def test_those_who_change_one_spec_at_once_come_one_after_the_other() -> None:
     """None of a hundred is told that it was changed meanwhile, and each is a generation."""
-    specs = Catalog(Yielding(), 10)
+    specs = SpecCatalog(Yielding(), 10)
     written = await asyncio.gather(*(specs.write(WEB, web(n), ANN, uid="u") for n in range(100)))
     assert [d.generation for d in written] == list(range(1, 101))
     assert (await specs.require(WEB)).spec == web(99)

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 from structlog.testing import capture_logs
 
-from skep.controller.control_plane import Core
+from skep.controller.control_plane import ControlPlane
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.sim.container_run import farm
@@ -18,15 +18,15 @@ LAST = 3
 MORE_MAX = 2
 """Looks beside those of a single submit: one that was under way, and one that is queued behind it."""
 
-Submit = Callable[[Core, list[SourceFile]], Awaitable[None]]
+Submit = Callable[[ControlPlane, list[SourceFile]], Awaitable[None]]
 
 
-async def _in_turn(core: Core, files: list[SourceFile]) -> None:
+async def _in_turn(core: ControlPlane, files: list[SourceFile]) -> None:
     for file in files:
         await core.apply([file], "ann")
 
 
-async def _at_once(core: Core, files: list[SourceFile]) -> None:
+async def _at_once(core: ControlPlane, files: list[SourceFile]) -> None:
     await asyncio.gather(*(core.apply([file], "ann") for file in files))
 
 

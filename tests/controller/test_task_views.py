@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
-from skep.controller.clusters import ClusterBook
-from skep.controller.engines import EngineBook
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.engines import StaticClusters
 from skep.controller.ownership import Owner
 from skep.controller.replica_views import Now, with_tasks
 from skep.controller.service_status import STOPPED
@@ -14,7 +14,7 @@ from skep.controller.services import ServiceActuator, Workload
 from skep.model.engine import Task
 from skep.model.spec import Restart, WorkloadSpec
 from skep.model.views import MemberView
-from skep.planner.forecast import LEFT_ALONE
+from skep.planner.forecast import NOT_REPLACED
 from skep.store.memory import MemoryStore
 from tests.api.front_double import WORKLOAD
 from tests.controller.lab import Lab
@@ -37,8 +37,8 @@ def rows(*tasks: Task, spec: WorkloadSpec = WEB, removed: bool = False) -> list[
     async def main() -> None:
         lab = Lab("alpha")
         engines, told = FakeEngines(lab), list[str]()
-        book = ClusterBook(
-            MemoryStore(), engines, lab.clock, told.append, EngineBook([], engines, lab.clock, told.append)
+        book = ClusterRegistry(
+            MemoryStore(), engines, lab.clock, told.append, StaticClusters([], engines, lab.clock, told.append)
         )
         workload = Workload(spec, "lab", Owner("skep", "u1"), None, {}, adopt=False, gone=False, formed=True)
         actuator = ServiceActuator(workload, book, lab.clock, Random(1))
@@ -88,9 +88,9 @@ def test_one_that_is_not_tried_again_stays_on_the_page() -> None:
     failed = task("a1", "failed", desired="shutdown", error="task: non-zero exit (1)")
     assert rows(failed)[0].next == "replaced by the Swarm"
     completed = task("a1", "complete", desired="shutdown")
-    for restart, then in ((Restart(attempts_max=3), LEFT_ALONE), (Restart(policy="never"), "")):
+    for restart, then in ((Restart(attempts_max=3), NOT_REPLACED), (Restart(policy="never"), "")):
         (row,) = rows(failed, spec=replace(WEB, restart=restart))
-        assert (row.life, row.next, row.last_error) == ("failed", LEFT_ALONE, "task: non-zero exit (1)")
+        assert (row.life, row.next, row.last_error) == ("failed", NOT_REPLACED, "task: non-zero exit (1)")
         (row,) = rows(completed, spec=replace(WEB, restart=restart))
         assert (row.life, row.next) == ("complete", then)
 
@@ -99,7 +99,7 @@ def test_one_that_is_not_tried_again_stays_on_the_page() -> None:
 def test_a_part_of_a_job_that_the_swarm_stopped_stays_on_the_page(state: str) -> None:
     """W38: it has failed."""
     (row,) = rows(task("a1", state, desired="shutdown"), spec=replace(WEB, restart=Restart(policy="never")))
-    assert (row.life, row.detail, row.next) == (state, STOPPED, LEFT_ALONE)
+    assert (row.life, row.detail, row.next) == (state, STOPPED, NOT_REPLACED)
 
 
 def test_what_scaling_down_or_a_roll_took_away_is_not_shown() -> None:

@@ -3,8 +3,8 @@
 import asyncio
 from dataclasses import replace
 
-from skep.controller.repository import Author, Catalog
-from skep.controller.views import MADE_AT_ONCE, Board
+from skep.controller.repository import Author, SpecCatalog
+from skep.controller.views import MADE_AT_ONCE, ViewCache
 from skep.model.spec import Key, Kind
 from skep.model.views import KeyView
 from skep.store.documents import SpecDocument
@@ -19,7 +19,7 @@ class Shown:
     """A board over a catalog, and how often the view of each key was made."""
 
     def __init__(self) -> None:
-        self.catalog, self.board = Catalog(MemoryStore(), 10), Board(self._make)
+        self.catalog, self.view_cache = SpecCatalog(MemoryStore(), 10), ViewCache(self._make)
         self.made: list[str] = []
         self.at_s: float | None = 5.0
         self.unproven_s = 0.0
@@ -37,7 +37,7 @@ class Shown:
             await self.catalog.write(key, spec, ANN, uid="u")
 
     async def listed(self, now_s: float = 10.0) -> list[tuple[str, int, float]]:
-        found = await self.board.listed(await self.catalog.list(), now_s)
+        found = await self.view_cache.listed(await self.catalog.list(), now_s)
         return [(view.key, view.generation, age_s) for view, age_s in zip(found.views, found.ages_s, strict=True)]
 
 
@@ -46,7 +46,7 @@ async def test_a_view_is_made_once_and_grows_older() -> None:
     await shown.write(DB, WEB)
     assert await shown.listed() == [("workload/db", 1, 5.0), ("workload/web", 1, 5.0)]
     assert await shown.listed(12.0) == [("workload/db", 1, 7.0), ("workload/web", 1, 7.0)]
-    shown.board.looked(WEB, 11.5)
+    shown.view_cache.looked(WEB, 11.5)
     assert await shown.listed(12.0) == [("workload/db", 1, 7.0), ("workload/web", 1, 0.5)]
     assert shown.made == ["workload/db", "workload/web"]
 
@@ -57,9 +57,9 @@ async def test_it_is_told_with_each_look_for_how_long_it_has_to_be_as_wanted_yet
     await shown.write(WEB)
     shown.unproven_s, owed_s = 4.0, []
     for looked_s in (7.5, 8.5, 10.0, 20.0):
-        [view] = (await shown.board.listed(await shown.catalog.list(), 30.0)).views
+        [view] = (await shown.view_cache.listed(await shown.catalog.list(), 30.0)).views
         owed_s.append(view.unproven_s)
-        shown.board.looked(WEB, looked_s)
+        shown.view_cache.looked(WEB, looked_s)
     assert owed_s == [4.0, 1.5, 0.5, 0.0]
     assert shown.made == ["workload/web"]
 
@@ -70,7 +70,7 @@ async def test_it_is_made_anew_for_a_new_spec_and_when_told_so() -> None:
     await shown.listed()
     await shown.write(WEB, spec=b"2")
     assert [generation for _, generation, _ in await shown.listed()] == [1, 2]
-    shown.board.changed(DB)
+    shown.view_cache.changed(DB)
     await shown.listed()
     assert shown.made[2:] == ["workload/web", "workload/db"]
 
@@ -80,9 +80,9 @@ async def test_what_is_gone_is_neither_shown_nor_remembered() -> None:
     await shown.write(DB, WEB)
     await shown.listed()
     await shown.catalog.forget(WEB, 1)
-    shown.board.gone(WEB)
-    shown.board.changed(WEB)
-    shown.board.looked(WEB, 1.0)
+    shown.view_cache.gone(WEB)
+    shown.view_cache.changed(WEB)
+    shown.view_cache.looked(WEB, 1.0)
     assert [key for key, _, _ in await shown.listed()] == ["workload/db"]
     await shown.write(WEB)
     assert [key for key, _, _ in await shown.listed()] == ["workload/db", "workload/web"]
@@ -110,7 +110,7 @@ async def test_others_have_their_turn_while_thousands_are_made() -> None:
     listing = asyncio.ensure_future(shown.listed())
     await asyncio.sleep(0)
     assert len(shown.made) == MADE_AT_ONCE
-    shown.board.changed(keys[0])
+    shown.view_cache.changed(keys[0])
     await listing
     await shown.listed()
     assert shown.made == [*map(str, keys), str(keys[0])]

@@ -10,10 +10,10 @@ from random import Random
 import pytest
 from structlog.testing import capture_logs
 
-from skep.controller.reconciler import Turn
-from skep.controller.repository import Author, Catalog
-from skep.controller.views import Board
-from skep.controller.worker import PAUSE_MAX_S, PAUSE_MIN_S, Controller, RetryLimiter
+from skep.controller.reconciler import ReconcileResult
+from skep.controller.repository import Author, SpecCatalog
+from skep.controller.views import ViewCache
+from skep.controller.worker import PAUSE_MAX_S, PAUSE_MIN_S, RetryLimiter, WorkerPool
 from skep.model.errors import BugError, StaleTermError, UnavailableError
 from skep.model.spec import Key, Kind
 from skep.model.views import KeyView
@@ -34,12 +34,12 @@ class Turns:
         self.times: dict[Key, list[float]] = {}
         self.at_once: Counter[Key] = Counter()
         self.most_at_once = 0
-        self.does: Callable[[Key], Awaitable[Turn]] = self._nothing
+        self.does: Callable[[Key], Awaitable[ReconcileResult]] = self._nothing
 
-    async def _nothing(self, key: Key) -> Turn:
-        return Turn()
+    async def _nothing(self, key: Key) -> ReconcileResult:
+        return ReconcileResult()
 
-    async def reconcile(self, key: Key) -> Turn:
+    async def reconcile(self, key: Key) -> ReconcileResult:
         self.times.setdefault(key, []).append(self._clock.monotonic_s())
         self.at_once[key] += 1
         self.most_at_once = max(self.most_at_once, self.at_once[key])
@@ -56,15 +56,15 @@ class Bench:
     def __init__(self, resync_s: float = RESYNC_S) -> None:
         self.clock = SimClock()
         self.turns = Turns(self.clock)
-        self.catalog = Catalog(MemoryStore(), 10)
-        self.controller = Controller(
+        self.catalog = SpecCatalog(MemoryStore(), 10)
+        self.controller = WorkerPool(
             Kind.WORKLOAD,
             self.turns,  # type: ignore[arg-type]
             self.catalog,
             self.clock,
             Random(1),
             resync_s,
-            Board(self._never),
+            ViewCache(self._never),
         )
 
     async def _never(self, document: SpecDocument) -> tuple[KeyView, float | None]:
@@ -107,9 +107,9 @@ def test_a_hundred_wake_ups_during_a_turn_are_one_further_turn() -> None:
         await bench.add(WEB)
         blocked = asyncio.Event()
 
-        async def wait(key: Key) -> Turn:
+        async def wait(key: Key) -> ReconcileResult:
             await blocked.wait()
-            return Turn()
+            return ReconcileResult()
 
         bench.turns.does = wait
         async with bench.running():
@@ -155,8 +155,8 @@ def test_a_turn_says_when_time_alone_may_change_the_answer() -> None:
     async def body(bench: Bench) -> None:
         await bench.add(WEB)
 
-        async def soon(key: Key) -> Turn:
-            return Turn(recheck_after_s=1.0)
+        async def soon(key: Key) -> ReconcileResult:
+            return ReconcileResult(recheck_after_s=1.0)
 
         bench.turns.does = soon
         async with bench.running():
@@ -173,10 +173,10 @@ def test_a_failing_key_backs_off_alone(error: Exception) -> None:
     async def body(bench: Bench) -> None:
         await bench.add(WEB, OTHER)
 
-        async def fail(key: Key) -> Turn:
+        async def fail(key: Key) -> ReconcileResult:
             if key == WEB:
                 raise error
-            return Turn(recheck_after_s=1.0)
+            return ReconcileResult(recheck_after_s=1.0)
 
         bench.turns.does = fail
         async with bench.running():
@@ -199,7 +199,7 @@ def test_without_a_resync_the_wait_of_a_failing_key_ends_at_a_thousand_seconds()
     async def body(bench: Bench) -> None:
         await bench.add(WEB)
 
-        async def fail(key: Key) -> Turn:
+        async def fail(key: Key) -> ReconcileResult:
             raise UnavailableError("no answer")
 
         bench.turns.does = fail
@@ -217,9 +217,9 @@ def test_success_ends_the_back_off() -> None:
         await bench.add(WEB)
         answers = iter([False] * 6 + [True, False])
 
-        async def sometimes(key: Key) -> Turn:
+        async def sometimes(key: Key) -> ReconcileResult:
             if next(answers, True):
-                return Turn(recheck_after_s=1.0)
+                return ReconcileResult(recheck_after_s=1.0)
             raise UnavailableError("no answer")
 
         bench.turns.does = sometimes
@@ -254,7 +254,7 @@ def test_a_world_that_fails_for_every_key_is_not_asked_by_all_at_once() -> None:
         keys = [Key(Kind.WORKLOAD, f"w{number}") for number in range(200)]
         await bench.add(*keys)
 
-        async def fail(key: Key) -> Turn:
+        async def fail(key: Key) -> ReconcileResult:
             raise UnavailableError("no answer")
 
         bench.turns.does = fail
@@ -271,10 +271,10 @@ def test_a_key_rests_for_as_long_as_its_turn_took(took_s: float, pause_s: float)
     async def body(bench: Bench) -> None:
         await bench.add(WEB)
 
-        async def work(key: Key) -> Turn:
+        async def work(key: Key) -> ReconcileResult:
             await bench.clock.sleep(took_s)
             bench.controller.wake(WEB)
-            return Turn()
+            return ReconcileResult()
 
         bench.turns.does = work
         async with bench.running():
@@ -289,9 +289,9 @@ def test_a_key_that_is_over_is_no_longer_looked_at_until_it_comes_back() -> None
     async def body(bench: Bench) -> None:
         await bench.add(WEB)
 
-        async def over(key: Key) -> Turn:
+        async def over(key: Key) -> ReconcileResult:
             await bench.catalog.forget(WEB, 1)
-            return Turn(over=True)
+            return ReconcileResult(over=True)
 
         bench.turns.does = over
         async with bench.running():
@@ -311,10 +311,10 @@ def test_a_key_that_comes_back_during_its_last_turn_gets_another() -> None:
     async def body(bench: Bench) -> None:
         await bench.add(WEB)
 
-        async def over(key: Key) -> Turn:
+        async def over(key: Key) -> ReconcileResult:
             if bench.turns.count() == 1:
                 bench.controller.wake(WEB)
-            return Turn(over=True)
+            return ReconcileResult(over=True)
 
         bench.turns.does = over
         async with bench.running():
@@ -328,10 +328,10 @@ def test_all_ends_when_the_term_is_over() -> None:
     async def body(bench: Bench) -> None:
         await bench.add(WEB, OTHER)
 
-        async def stale(key: Key) -> Turn:
+        async def stale(key: Key) -> ReconcileResult:
             if key == WEB:
                 raise StaleTermError("another controller has taken over")
-            return Turn(recheck_after_s=0.1)
+            return ReconcileResult(recheck_after_s=0.1)
 
         bench.turns.does = stale
         with pytest.raises(ExceptionGroup) as caught:
@@ -379,9 +379,9 @@ def test_one_that_waits_in_its_turn_keeps_no_other_waiting() -> None:
     async def body(bench: Bench) -> None:
         await bench.add(WEB, OTHER)
 
-        async def hang(key: Key) -> Turn:
+        async def hang(key: Key) -> ReconcileResult:
             await (asyncio.Event().wait() if key == WEB else asyncio.sleep(0))
-            return Turn()
+            return ReconcileResult()
 
         bench.turns.does = hang
         async with bench.running():

@@ -7,9 +7,9 @@ import pytest
 
 from skep.controller.backend import Resolved
 from skep.controller.clusters import Topology
-from skep.controller.container_workloads import ContainerLevel
+from skep.controller.container_workloads import ContainerBackend
 from skep.controller.containers import ContainerActuator
-from skep.controller.workloads import NowhereActuator, Workloads
+from skep.controller.workloads import NowhereActuator, WorkloadBackend
 from skep.model.errors import NotReadyError
 from skep.model.state import EVERYTHING, Desired, Member, Observed, Record
 from skep.plugins.registry import PluginRegistry
@@ -61,7 +61,7 @@ def resolved(
         if silent:
             lab.hosts[names[-1]].halt()
         topology = Topology(PluginRegistry({}, {}), lab.book.names)
-        level = Workloads(topology, lab.book, services, lab.level)  # type: ignore[arg-type]
+        level = WorkloadBackend(topology, lab.book, services, lab.level)  # type: ignore[arg-type]
         document = document_of(replace(WEB, cluster=cluster), **more)
         record = Record(
             WEB.key, made_on=made_on, made_in=cluster if made_on else "", made_static=static, made_for=made_for
@@ -210,8 +210,8 @@ def test_where_nothing_can_be_nothing_is_done() -> None:
 def test_what_was_kept_of_a_workload_is_forgotten_with_it() -> None:
     async def main() -> None:
         lab = Lab("e0")
-        assert isinstance(lab.level, ContainerLevel)
-        level = Workloads(Topology(PluginRegistry({}, {})), lab.book, Services(), lab.level)  # type: ignore[arg-type]
+        assert isinstance(lab.level, ContainerBackend)
+        level = WorkloadBackend(Topology(PluginRegistry({}, {})), lab.book, Services(), lab.level)  # type: ignore[arg-type]
         await lab.look()
         lab.hosts["e0"].sicken(True)
         await level.forgotten(document_of(), [])

@@ -1,6 +1,6 @@
 """Short ways to say the values that control works with."""
 
-from skep.controller.ledger import Outcome, Sight
+from skep.controller.ledger import Observation, Outcome
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
@@ -41,5 +41,7 @@ def sight(
     outcomes: tuple[Outcome, ...] = (),
     wanted: Desired | None = None,
     silent: frozenset[str] = frozenset(),
-) -> Sight:
-    return Sight(wanted or desired(), Observed(members, silent), began_s, running, {o.request: o for o in outcomes})
+) -> Observation:
+    return Observation(
+        wanted or desired(), Observed(members, silent), began_s, running, {o.request: o for o in outcomes}
+    )

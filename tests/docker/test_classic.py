@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from skep.clock import SystemClock
-from skep.controller.engines import EngineBook
+from skep.controller.engines import StaticClusters
 from skep.controller.views import static_view
 from skep.docker.decode import classic_body, create_kind, remove_kind
 from skep.docker.engine import DockerEngine, DockerEngines
@@ -48,7 +48,7 @@ async def test_it_is_shown_as_a_classic_swarm(tmp_path: Path) -> None:
     """As `skep cluster ls` does."""
     async with manager(tmp_path / "s") as behind:
         engines = DockerEngines()
-        book = EngineBook([StaticCluster("old", (behind.url,))], engines, SystemClock(), lambda name: None)
+        book = StaticClusters([StaticCluster("old", (behind.url,))], engines, SystemClock(), lambda name: None)
         view = static_view(await book.sight("old"))
         assert (view.kind, view.engines[0].state) == (ClusterKind.CLASSIC, "answering")
         assert (view.engines[0].version, view.engines[0].api_version) == ("swarm/1.2.9", "1.40")

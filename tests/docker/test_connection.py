@@ -8,7 +8,7 @@ import pytest
 
 from skep.docker.connection import Connection, Lane, Request
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import alive_socket
+from skep.docker.routes import keepalive_socket
 from skep.model.errors import UnavailableError
 from tests.conditions import until
 from tests.fakes.http_server import say, serving
@@ -219,7 +219,7 @@ async def test_a_classic_swarm_managers_events_are_filtered_here(tmp_path: Path)
 
 
 def test_a_connection_sends_at_once_and_notices_its_silent_death() -> None:
-    with alive_socket((socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", 1))) as made:
+    with keepalive_socket((socket.AF_INET, socket.SOCK_STREAM, 0, "", ("127.0.0.1", 1))) as made:
         idle = made.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE)
         interval = made.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL)
         count = made.getsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path, PosixPath
 
 from skep.docker.engine import DockerEngine
-from skep.docker.routes import Access, DockerContext, may_be_there, read_context
+from skep.docker.routes import Access, DockerContext, may_exist, read_context
 from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
 from tests.docker.docker_settings import write_context
@@ -87,5 +87,5 @@ class Closed(PosixPath):
 
 def test_a_file_that_can_t_be_seen_may_be_there(tmp_path: Path) -> None:
     """Who reads it says why it can't be read; taking it for absent would speak without TLS."""
-    assert may_be_there(Closed(tmp_path / "ca.pem"))
-    assert not may_be_there(tmp_path / "ca.pem")
+    assert may_exist(Closed(tmp_path / "ca.pem"))
+    assert not may_exist(tmp_path / "ca.pem")

@@ -293,4 +293,4 @@ def test_5_4_a_classic_manager_tells_which_nodes_it_reaches() -> None:
 )
 def test_filters_of_events_are_an_engines(filters: dict[str, list[str]], wanted: bool) -> None:
     event = EngineEvent("container", "health_status: healthy", "c", {"skep.controller": "a"})
-    assert decode.is_wanted(event, filters) is wanted
+    assert decode.matches_filters(event, filters) is wanted

@@ -3,7 +3,14 @@
 import pytest
 
 from skep.docker.errors import service_kind
-from skep.model.errors import ConflictError, MadeAnewError, RejectedError, SkepError, SpecRefusedError, UnavailableError
+from skep.model.errors import (
+    ConflictError,
+    RecreateRequiredError,
+    RejectedError,
+    SkepError,
+    SpecRefusedError,
+    UnavailableError,
+)
 
 RPC = "rpc error: code = "
 
@@ -15,7 +22,7 @@ RPC = "rpc error: code = "
         (500, f"{RPC}Unknown desc = value '\"\"' is invalid", SpecRefusedError),
         (500, f"{RPC}Unknown desc = raft: raft message is too large and can't be sent", SpecRefusedError),
         (500, f"{RPC}ResourceExhausted desc = grpc: received message larger than max (5 vs. 4)", SpecRefusedError),
-        (501, f"{RPC}Unimplemented desc = service mode change is not allowed", MadeAnewError),
+        (501, f"{RPC}Unimplemented desc = service mode change is not allowed", RecreateRequiredError),
         (403, "The network x cannot be used with services.", SpecRefusedError),
         (
             400,

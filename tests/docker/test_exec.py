@@ -11,7 +11,7 @@ import pytest
 
 from skep.docker.engine import DockerEngine
 from skep.docker.routes import check_endpoint
-from skep.docker.tunnels import parts_of
+from skep.docker.tunnels import split_exec_endpoint
 from skep.model.errors import InvalidError, UnavailableError
 from tests.conditions import until
 from tests.fakes.http_server import say, serving
@@ -154,8 +154,8 @@ async def test_a_silent_outer_engine_is_told(tmp_path: Path) -> None:
 
 
 def test_an_endpoint_names_the_container_and_its_engine() -> None:
-    assert parts_of("exec://m1/unix:///run/d.sock") == ("m1", "unix:///run/d.sock")
-    assert parts_of("exec://m1/exec://m2/tcp://h:1") == ("m1", "exec://m2/tcp://h:1")
+    assert split_exec_endpoint("exec://m1/unix:///run/d.sock") == ("m1", "unix:///run/d.sock")
+    assert split_exec_endpoint("exec://m1/exec://m2/tcp://h:1") == ("m1", "exec://m2/tcp://h:1")
     for wrong in ("exec://", "exec://m1", "exec:///unix:///d", "exec://m1/pigeon://x"):
         with pytest.raises(InvalidError):
             check_endpoint(wrong)

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from skep.clock import SystemClock
-from skep.docker.registry_auth import DOCKER_HUB, NOBODY, Logins, credentials, registry_of
+from skep.docker.registry_auth import ANONYMOUS, DOCKER_HUB, Logins, credentials, registry_of
 
 IMAGE = "registry.example.com:5000/team/web:1"
 REGISTRY = "registry.example.com:5000"
@@ -62,12 +62,12 @@ async def test_a_token_that_stands_in_the_file(tmp_path: Path) -> None:
     "settings", [{}, {"auths": {}}, {"auths": {"other.example.com": auth("eve", "x")}}, {"auths": {REGISTRY: {}}}]
 )
 async def test_nobody_is_who_has_no_credentials(tmp_path: Path, settings: dict[str, Any]) -> None:
-    assert await credentials(configure(tmp_path, **settings), IMAGE) == NOBODY
+    assert await credentials(configure(tmp_path, **settings), IMAGE) == ANONYMOUS
 
 
 async def test_without_docker_s_settings_nobody_asks(tmp_path: Path) -> None:
-    assert await credentials(None, IMAGE) == NOBODY
-    assert await credentials(tmp_path, IMAGE) == NOBODY
+    assert await credentials(None, IMAGE) == ANONYMOUS
+    assert await credentials(tmp_path, IMAGE) == ANONYMOUS
 
 
 @pytest.mark.parametrize(
@@ -110,8 +110,8 @@ async def test_a_helper_is_asked_for_the_registry(tmp_path: Path, programs: Path
     helper(programs, "one", script.replace("ann", "bob"))
     configure(tmp_path, credsStore="all", credHelpers={REGISTRY: "one"}, auths={REGISTRY: auth("eve", "x")})
     assert shown((await credentials(tmp_path, IMAGE)).header)["username"] == "bob"
-    hub = shown((await credentials(tmp_path, "web")).header)
-    assert hub == {"username": "ann", "password": "s", "serveraddress": DOCKER_HUB}
+    wakeups = shown((await credentials(tmp_path, "web")).header)
+    assert wakeups == {"username": "ann", "password": "s", "serveraddress": DOCKER_HUB}
 
 
 async def test_a_helpers_token(tmp_path: Path, programs: Path) -> None:
@@ -122,7 +122,7 @@ async def test_a_helpers_token(tmp_path: Path, programs: Path) -> None:
 
 async def test_a_helper_that_has_none_is_no_complaint(tmp_path: Path, programs: Path) -> None:
     helper(programs, "all", "echo credentials not found in native keychain; exit 1")
-    assert await credentials(configure(tmp_path, credsStore="all"), IMAGE) == NOBODY
+    assert await credentials(configure(tmp_path, credsStore="all"), IMAGE) == ANONYMOUS
 
 
 @pytest.mark.parametrize(

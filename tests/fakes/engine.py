@@ -101,7 +101,7 @@ class FakeEngine(LocalCalls):
         def go_on(host: Host) -> None:
             if host.swarm is None:
                 raise RejectedError(NO_MANAGER)
-            host.swarm.go_on_from(host)
+            host.swarm.recover_from(host)
 
         await self._act("go on from one manager", go_on)
 

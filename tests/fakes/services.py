@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from skep.model.engine import Service, Task
-from skep.model.errors import ConflictError, MadeAnewError, NotFoundError, SpecRefusedError
+from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.json import JsonObject
 from tests.fakes.tasks import (
     SimService,
@@ -91,7 +91,7 @@ class Orchestrator:
             raise SpecRefusedError("rpc error: code = Unimplemented desc = renaming services is not supported")
         updated = with_defaults(spec)
         if updated["Mode"].keys() != service.spec["Mode"].keys():
-            raise MadeAnewError("rpc error: code = Unimplemented desc = service mode change is not allowed")
+            raise RecreateRequiredError("rpc error: code = Unimplemented desc = service mode change is not allowed")
         service.previous, service.spec = service.spec, updated
         service.version += 1
         service.update_state, service.update_message, service.update_began_s = "", "", 0.0

@@ -174,7 +174,7 @@ class SimSwarm:
             self._electing = True
             self.kernel.later(self.kernel.spread(self.kernel.timings.elect_s), self._elect)
 
-    def go_on_from(self, host: Host) -> None:
+    def recover_from(self, host: Host) -> None:
         """`swarm init --force-new-cluster`: the other managers leave the raft, and tasks here are made anew."""
         survivor = self.nodes.get(host.node_id)
         if survivor is None or not survivor.in_raft:

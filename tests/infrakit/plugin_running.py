@@ -14,7 +14,7 @@ from typing import Any
 
 from starlette.types import ASGIApp
 
-from skep.api.server import Patience
+from skep.api.server import ServerTimeouts
 from skep.infrakit.rpc_server import PATIENCE, serve_plugin
 
 DEADLINE_S = 30
@@ -36,7 +36,7 @@ class Answer:
 class PluginServer:
     """Runs until `stop`; it raises what made it fail."""
 
-    def __init__(self, app: ASGIApp, folder: Path, patience: Patience = PATIENCE) -> None:
+    def __init__(self, app: ASGIApp, folder: Path, patience: ServerTimeouts = PATIENCE) -> None:
         self.path = folder / NAME
         self._app, self._folder, self._patience = app, folder, patience
         self._failed: BaseException | None = None
@@ -122,7 +122,7 @@ def answer_of(connection: socket.socket) -> Answer:
 
 
 @contextmanager
-def plugin_running(app: ASGIApp, folder: Path, patience: Patience = PATIENCE) -> Iterator[PluginServer]:
+def plugin_running(app: ASGIApp, folder: Path, patience: ServerTimeouts = PATIENCE) -> Iterator[PluginServer]:
     server = PluginServer(app, folder, patience)
     server.start()
     try:

@@ -6,10 +6,10 @@ import json
 from collections.abc import AsyncIterator, Awaitable, Callable
 from random import Random
 
-from skep.controller.clusters import ClusterBook
-from skep.controller.control_plane import Core, Options, World
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.model.json import RawJson
@@ -34,11 +34,11 @@ class Site:
         self._options = options or Options()
         self.groups = self._build()[1]
 
-    def _build(self) -> tuple[Core, CommittedGroups]:
-        hub, engines = Hub(), DockerEngines()
-        static = EngineBook((), engines, self.clock, hub.wake_cluster)
-        core = Core(
-            World(
+    def _build(self) -> tuple[ControlPlane, CommittedGroups]:
+        wakeups, engines = Wakeups(), DockerEngines()
+        static = StaticClusters((), engines, self.clock, wakeups.wake_cluster)
+        core = ControlPlane(
+            Dependencies(
                 store=self.store,
                 clock=self.clock,
                 rng=Random(1),
@@ -47,8 +47,8 @@ class Site:
                 secrets=PlainSecrets(),
                 engines=engines,
                 static=static,
-                clusters=ClusterBook(self.store, engines, self.clock, hub.wake_cluster, static),
-                hub=hub,
+                clusters=ClusterRegistry(self.store, engines, self.clock, wakeups.wake_cluster, static),
+                wakeups=wakeups,
             ),
             self._options,
         )

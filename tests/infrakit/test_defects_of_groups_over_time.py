@@ -243,7 +243,7 @@ def test_g18_a_destroy_survives_a_failed_delete_and_a_restart() -> None:
 
 
 def test_g19_a_machine_that_stays_sick_is_replaced_without_any_update() -> None:
-    """G19: health was looked at only during updates. Fails when `remedy.replace_sick` does nothing."""
+    """G19: health was looked at only during updates. Fails when `health.replace_unhealthy` does nothing."""
 
     async def body(site: Site) -> None:
         await site.commit(3)

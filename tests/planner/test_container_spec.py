@@ -20,7 +20,7 @@ from skep.planner.container_spec import (
     places,
     refusal,
     render,
-    room_to_roll,
+    rollout_limits,
     takes_one_each,
 )
 from tests.planner.test_service_spec import FULL, SMALL
@@ -239,7 +239,7 @@ def test_a_published_port_is_taken_once_on_a_host(spec: WorkloadSpec, one: bool)
 )
 def test_a_roll_has_room(size: int, engines: int, one_each: bool, expected: tuple[int, int]) -> None:
     """W41: never both 0; no more than there is room for."""
-    assert room_to_roll(size, engines, one_each, Rolling()) == expected
+    assert rollout_limits(size, engines, one_each, Rolling()) == expected
 
 
 @pytest.mark.parametrize(
@@ -258,7 +258,7 @@ def test_a_roll_has_the_room_that_was_asked_for(
     surge: int | str | None, unavailable: int | str | None, one_each: bool, expected: tuple[int, int]
 ) -> None:
     """W41, for 4 on 6 engines: where percentages leave nothing, one may be missing; no surge without a place."""
-    assert room_to_roll(4, 6, one_each, Rolling(surge, unavailable)) == expected
+    assert rollout_limits(4, 6, one_each, Rolling(surge, unavailable)) == expected
 
 
 # --- what such Engines can't do -----------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ import pytest
 
 from skep.model.plan import REMOVALS, Action, ActionKind
 from skep.model.state import Desired, Health, Ledger, Life, Member, Observed
-from skep.planner.planner import of_members, of_replicas, plan
+from skep.planner.planner import member_effects, plan, replica_effects
 from tests.planner.notation import NEW, cattle, managers, numbered, observed, pets
 from tests.planner.row import NOW_S
 
@@ -34,7 +34,7 @@ ROWS: list[tuple[str, Desired, str, str]] = [
 
 
 def _told(desired: Desired, members: Observed) -> str:
-    return ", ".join(f"{one.effect} {one.count}" for one in of_members(desired, members, Ledger()))
+    return ", ".join(f"{one.effect} {one.count}" for one in member_effects(desired, members, Ledger()))
 
 
 @pytest.mark.parametrize(("desired", "members", "told"), [row[1:] for row in ROWS], ids=[row[0] for row in ROWS])
@@ -42,7 +42,7 @@ def test_the_totals_are_what_the_planner_does(desired: Desired, members: str, to
     seen = observed(members)
     assert _told(desired, seen) == told
     created, removed, left = _followed(desired, seen)
-    totals = {one.effect: one.count for one in of_members(desired, seen, Ledger())}
+    totals = {one.effect: one.count for one in member_effects(desired, seen, Ledger())}
     replaced = totals.get("replace", 0)
     assert created == replaced + totals.get("create", 0)
     assert removed == replaced + totals.get("remove", 0)
@@ -74,9 +74,9 @@ def _made(action: Action, name: str) -> Member:
 
 
 def test_machines_are_named_with_their_disks_and_containers_have_none() -> None:
-    (machines,) = of_members(pets("ab"), observed("b=m2~ a=m1~"), Ledger())
+    (machines,) = member_effects(pets("ab"), observed("b=m2~ a=m1~"), Ledger())
     assert (machines.what, machines.disks, machines.members) == ("machine", True, ("a", "b"))
-    (containers,) = of_members(numbered(1), observed("1=c1~@a"), Ledger())
+    (containers,) = member_effects(numbered(1), observed("1=c1~@a"), Ledger())
     assert (containers.what, containers.disks, containers.members) == ("container", False, ())
 
 
@@ -95,5 +95,5 @@ def test_a_roll_that_is_paused_replaces_nothing() -> None:
     ],
 )
 def test_replicas_of_a_service(there: int, wanted: int, replaced: bool, told: str) -> None:
-    effects = of_replicas(there, wanted, current=0 if replaced else there)
+    effects = replica_effects(there, wanted, current=0 if replaced else there)
     assert ", ".join(f"{one.effect} {one.count}" for one in effects) == told

@@ -7,7 +7,7 @@ import pytest
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Failure, Ledger, Record
-from skep.planner.messages import UNSEEN, News, news
+from skep.planner.messages import UNSEEN, EventText, events_between
 
 WEB = Key(Kind.WORKLOAD, "web")
 WORKERS = Key(Kind.GROUP, "workers")
@@ -26,69 +26,69 @@ def ended(count: int, retry_s: float) -> Failure:
 @pytest.mark.parametrize(
     ("before", "after", "numbered", "told"),
     [
-        ((), ended(1, NOW_S), True, News("Ended", "container 3: exited with code 7; retrying now")),
+        ((), ended(1, NOW_S), True, EventText("Ended", "container 3: exited with code 7; retrying now")),
         (
             (ended(1, NOW_S),),
             ended(2, NOW_S + 10),
             True,
-            News("Ended", "container 3: exited with code 7 (2 times in a row); retrying in 10 s"),
+            EventText("Ended", "container 3: exited with code 7 (2 times in a row); retrying in 10 s"),
         ),
         (
             (),
             Failure("", ActionKind.CREATE, 1, NOW_S + 1, "could not pull image nope:1: not found"),
             True,
-            News("Failed", "creation: could not pull image nope:1: not found; retrying in 1 s"),
+            EventText("Failed", "creation: could not pull image nope:1: not found; retrying in 1 s"),
         ),
         (
             (),
             Failure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1: not found", pull=True),
             True,
-            News("Failed", "pull on e1: could not pull image nope:1: not found; retrying in 20 s"),
+            EventText("Failed", "pull on e1: could not pull image nope:1: not found; retrying in 20 s"),
         ),
         (
             (),
             Failure("e1", ActionKind.CREATE, 2, NOW_S + 20, "could not pull image nope:1 on e1: no", pull=True),
             True,
-            News("Failed", "pull on e1: could not pull image nope:1: no; retrying in 20 s"),
+            EventText("Failed", "pull on e1: could not pull image nope:1: no; retrying in 20 s"),
         ),
         (
             (),
             Failure("unix:///tmp/e1/docker.sock", ActionKind.CREATE, 1, NOW_S + 1, "no space left"),
             True,
-            News("Failed", "creation on unix:///tmp/e1/docker.sock: no space left; retrying in 1 s"),
+            EventText("Failed", "creation on unix:///tmp/e1/docker.sock: no space left; retrying in 1 s"),
         ),
         (
             (),
             Failure("4f2c9d1ab03e77aa", ActionKind.STOP, 1, NOW_S + 1, "it hangs"),
             True,
-            News("Failed", "stop of 4f2c9d1ab03e: it hangs; retrying in 1 s"),
+            EventText("Failed", "stop of 4f2c9d1ab03e: it hangs; retrying in 1 s"),
         ),
         (
             (),
             Failure("10.20.0.10", ActionKind.CREATE, 2, NOW_S + 2, "no space left"),
             False,
-            News("Failed", "creation of 10.20.0.10: no space left; retrying in 2 s"),
+            EventText("Failed", "creation of 10.20.0.10: no space left; retrying in 2 s"),
         ),
     ],
 )
 def test_what_failed_or_ended_is_told_with_what_comes_next(
-    before: tuple[Failure, ...], after: Failure, numbered: bool, told: News
+    before: tuple[Failure, ...], after: Failure, numbered: bool, told: EventText
 ) -> None:
     key = WEB if numbered else WORKERS
-    assert news(record(*before, key=key), record(after, key=key), numbered=numbered, now_s=NOW_S) == (told,)
+    assert events_between(record(*before, key=key), record(after, key=key), numbered=numbered, now_s=NOW_S) == (told,)
 
 
 def test_nothing_is_told_twice_and_waiting_is_no_failure() -> None:
     waits = Failure("", ActionKind.CREATE, 0, NOW_S + 1, "no cluster yet")
-    assert news(record(ended(2, 0.0)), record(ended(2, 0.0), waits), numbered=True, now_s=NOW_S) == ()
+    assert events_between(record(ended(2, 0.0)), record(ended(2, 0.0), waits), numbered=True, now_s=NOW_S) == ()
 
 
 def test_an_outage_and_its_end_are_told_and_the_first_state_is_not() -> None:
     new, up, down = record(), record(available=True, message="5 of 5"), record(available=False, message="4 of 5")
-    assert news(new, down, numbered=True, now_s=0) == ()
-    assert news(up, up, numbered=True, now_s=0) == ()
-    assert news(up, down, numbered=True, now_s=0) == (News("Unavailable", "4 of 5 available"),)
-    assert news(down, up, numbered=True, now_s=0) == (News("Available", "5 of 5 available"),)
+    assert events_between(new, down, numbered=True, now_s=0) == ()
+    assert events_between(up, up, numbered=True, now_s=0) == ()
+    assert events_between(up, down, numbered=True, now_s=0) == (EventText("Unavailable", "4 of 5 available"),)
+    assert events_between(down, up, numbered=True, now_s=0) == (EventText("Available", "5 of 5 available"),)
 
 
 def refused(generation: int, status: bool = True) -> Record:
@@ -107,15 +107,17 @@ def refused(generation: int, status: bool = True) -> Record:
     ],
 )
 def test_a_roll_that_is_refused_is_told_once_of_each_generation(before: Record, after: Record, told: bool) -> None:
-    found = news(before, after, numbered=False, now_s=NOW_S)
-    assert found == ((News("RollRefused", "no spare"),) if told else ())
+    found = events_between(before, after, numbered=False, now_s=NOW_S)
+    assert found == ((EventText("RollRefused", "no spare"),) if told else ())
 
 
 def test_a_release_that_failed_is_told_once_with_its_reason() -> None:
     failed = Condition(ConditionType.PROGRESSING, False, NoteKind.REVISION_FAILED.value, "No such image: web:9")
     before, after = record(), replace(record(), conditions=(failed,))
-    assert news(before, after, numbered=False, now_s=NOW_S) == (News("RevisionFailed", "No such image: web:9"),)
-    assert news(after, after, numbered=False, now_s=NOW_S) == ()
+    assert events_between(before, after, numbered=False, now_s=NOW_S) == (
+        EventText("RevisionFailed", "No such image: web:9"),
+    )
+    assert events_between(after, after, numbered=False, now_s=NOW_S) == ()
 
 
 @pytest.mark.parametrize(("message", "told"), [("0 of 3", "0 of 3 known to be available"), (UNSEEN, UNSEEN)])
@@ -123,6 +125,6 @@ def test_silence_is_not_reported_as_an_outage(message, told):
     after = record(available=False, message=message)
     silent = Condition(ConditionType.UNREACHABLE, True, "", "no manager answers")
     after = replace(after, conditions=(*after.conditions, silent))
-    assert News("Unavailable", f"{told}: no manager answers") in news(
+    assert EventText("Unavailable", f"{told}: no manager answers") in events_between(
         record(available=True), after, numbered=False, now_s=NOW_S
     )

@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.state import Ended
-from skep.planner.restarts import UNSEEN, is_new_exit, noted
+from skep.planner.restarts import UNSEEN, is_new_exit, record_seen_exits
 from tests.planner.notation import observed
 
 TOLD = (Ended("a", ("m1",)),)
@@ -47,4 +47,4 @@ def test_an_end_is_news_once_and_in_the_generation_that_it_befell(
 def test_what_had_ended_at_a_look_is_known_as_long_as_it_may_be_there(
     why: str, known: tuple[Ended, ...], members: str, silent: str, after: tuple[Ended, ...]
 ) -> None:
-    assert noted(known, observed(members, silent)) == after, why
+    assert record_seen_exits(known, observed(members, silent)) == after, why

@@ -6,7 +6,7 @@ import pytest
 
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.state import ConditionType, Desired, Limits, Member, Observed
-from skep.planner.conditions import advanced, conditions, is_converged
+from skep.planner.conditions import conditions, is_converged, next_progress
 from skep.planner.planner import plan
 from skep.planner.rollout import why_failed
 from tests.planner.notation import NUMBERED_LIMITS, OLD, ledger, numbered, observed, service
@@ -140,17 +140,17 @@ def test_what_is_to_be_replaced_is_counted_when_it_begins(
     """What goes back has to make what is missing, too; where all are there, they have to show that they still serve. So
     does any roll of which all that is old has ended; what is first made replaces nothing."""
     desired = replace(FOUR, undone=undone, settled=settled)
-    first = advanced(desired, observed(members), ledger(""), NOW_S)
+    first = next_progress(desired, observed(members), ledger(""), NOW_S)
     assert first is not None
     assert first.to_replace == to_replace
-    later = advanced(desired, observed("1=m1@a 2=m2@a 3=m3@a"), replace(ledger(""), progress=first), NOW_S + 1)
+    later = next_progress(desired, observed("1=m1@a 2=m2@a 3=m3@a"), replace(ledger(""), progress=first), NOW_S + 1)
     assert later is not None
     assert later.to_replace == to_replace
 
 
 def test_progress_is_kept_for_a_roll_that_may_fail_also_where_nothing_is_ever_late() -> None:
     desired = replace(FOUR, limits=replace(LIMITS, progress_s=0.0))
-    books = replace(ledger(""), progress=advanced(desired, observed("1=m1~@a"), ledger(""), 0.0))
+    books = replace(ledger(""), progress=next_progress(desired, observed("1=m1~@a"), ledger(""), 0.0))
     assert books.progress is not None
     assert NoteKind.PROGRESS_DEADLINE_EXCEEDED not in {
         n.kind for n in plan(desired, observed("1=m1~@a"), books, 1e6).notes

@@ -4,7 +4,7 @@ import pytest
 
 from skep.model.plan import ActionKind
 from skep.model.state import Desired, Member
-from skep.planner.forecast import LEFT_ALONE, Next, Outlook
+from skep.planner.forecast import NOT_REPLACED, Forecast, Next
 from skep.planner.messages import FROM_PREVIOUS
 from skep.planner.planner import plan
 from tests.planner.notation import OLD, cattle, ledger, numbered, observed, pets
@@ -14,16 +14,16 @@ from tests.planner.rows import ROWS
 LATER_S = NOW_S + 40
 
 
-def outlook(desired: Desired, members: str, under_way: str = "", silent: str = "", **lost_s: float) -> Outlook:
+def outlook(desired: Desired, members: str, under_way: str = "", silent: str = "", **lost_s: float) -> Forecast:
     seen, books = observed(members, silent), ledger(under_way)
     made = plan(desired, seen, books, NOW_S)
-    return Outlook(desired, seen, books, made, NOW_S - 1, NOW_S, lost_s)
+    return Forecast(desired, seen, books, made, NOW_S - 1, NOW_S, lost_s)
 
 
-def told(look: Outlook) -> dict[str, tuple[str, float, str]]:
+def told(look: Forecast) -> dict[str, tuple[str, float, str]]:
     """By member or, of what is missing, by slot: what comes next, in how many seconds, and the last error."""
     there = {_name(m): look.of(m) for m in look.observed.members}
-    missing = {o.slot or "any": o.next for o in look.openings if not look.is_told_by_the_dead(o)}
+    missing = {o.slot or "any": o.next for o in look.openings if not look.is_shown_on_exited_row(o)}
     return {name: _row(coming) for name, coming in (there | missing).items() if coming != Next()}
 
 
@@ -92,7 +92,7 @@ NUMBERED: list[tuple[str, Desired, str, str, str, Told]] = [
         "1=m1%@a",
         f"failed start 1 5 {LATER_S} m1",
         "",
-        {"m1": (LEFT_ALONE, 0, "refused")},
+        {"m1": (NOT_REPLACED, 0, "refused")},
     ),
     (
         "what tells why a roll failed is kept",
@@ -307,5 +307,5 @@ def test_whatever_the_planner_makes_was_told_to_be_missing(row: Row) -> None:
     seen, books = observed(row.members, row.silent), ledger(row.under_way, row.applied)
     made = plan(row.desired, seen, books, NOW_S)
     created = [a.slot or "" for a in made.actions if a.kind is ActionKind.CREATE and a.member == ""]
-    look = Outlook(row.desired, seen, books, made, NOW_S, NOW_S, {})
+    look = Forecast(row.desired, seen, books, made, NOW_S, NOW_S, {})
     assert set(created) <= {o.slot for o in look.openings if o.entry is None}

@@ -9,8 +9,8 @@ from skep.model.state import Desired, Health, Ledger, Member, Observed
 from skep.planner.conditions import conditions, is_converged
 from skep.planner.invariants import check_plan
 from skep.planner.planner import plan
-from skep.planner.replicas import recorded, remaining
-from skep.planner.restarts import recounted
+from skep.planner.replicas import record_completions, remaining
+from skep.planner.restarts import count_exits
 from tests.planner.notation import ledger, numbered, observed
 from tests.planner.row import NOW_S
 
@@ -24,7 +24,7 @@ def completed(seen: Observed, *ids: str) -> Observed:
 
 
 def left(seen: Observed, books: Ledger, desired: Desired = JOB) -> Desired:
-    return remaining(desired, seen, recorded(desired, seen, books))
+    return remaining(desired, seen, record_completions(desired, seen, books))
 
 
 @pytest.mark.parametrize(
@@ -47,13 +47,13 @@ def test_what_has_completed_is_done(why: str, seen: Observed, before: Ledger, do
 
 
 def test_a_workload_that_is_no_job_remembers_nothing() -> None:
-    assert recorded(numbered(3), observed(""), DONE).completed == ()
+    assert record_completions(numbered(3), observed(""), DONE).completed == ()
 
 
 def test_what_has_completed_is_not_forgotten_while_an_engine_that_came_forbids_it_and_goes_again() -> None:
     """What a refusal says is in the fingerprint, and the containers may be gone by then."""
     refused = replace(JOB, fingerprint="refused", hold="Networks: Docker before 25 takes one network")
-    books = recorded(refused, observed(""), DONE)
+    books = record_completions(refused, observed(""), DONE)
     assert left(observed(""), books).done == {"1", "2"}
     assert left(observed(""), books, replace(refused, hold="")).done == set()
 
@@ -108,8 +108,8 @@ def test_what_failed_before_it_completed_is_no_failure_any_more() -> None:
     seen, books = completed(observed("1=m1%@a 1=m2%@a"), "m2"), ledger("failed start 1 2 90 m1")
     desired = left(seen, books)
     counts = {(f.subject, f.kind): f for f in books.failures}
-    assert recounted(desired, seen, books, counts, NOW_S, 0.5) == {}
-    assert recounted(desired, observed("1=m1%@a"), books, {}, NOW_S, 0.5) == {}
+    assert count_exits(desired, seen, books, counts, NOW_S, 0.5) == {}
+    assert count_exits(desired, observed("1=m1%@a"), books, {}, NOW_S, 0.5) == {}
 
 
 def test_a_job_is_not_stopped_for_what_its_health_check_says() -> None:

@@ -7,7 +7,7 @@ import pytest
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import Desired, Entry, Ledger, Life, Member, Observed
-from skep.planner.planner import coming, going
+from skep.planner.planner import creation_count, removal_count
 
 KEY = Key(Kind.WORKLOAD, "web")
 FIVE = Desired(KEY, 1, 5, "f", numbered=True)
@@ -36,8 +36,8 @@ def test_a_row_of_creations_is_told_once_and_as_a_whole(
 ) -> None:
     """Its first batch is one (W9); a roll makes one more than there shall be."""
     plan = Plan(KEY, 1, tuple(actions))
-    assert coming(FIVE, observed, ledger, plan) == count
-    assert coming(replace(FIVE, numbered=False), observed, ledger, plan) == 0
+    assert creation_count(FIVE, observed, ledger, plan) == count
+    assert creation_count(replace(FIVE, numbered=False), observed, ledger, plan) == 0
 
 
 @pytest.mark.parametrize(
@@ -51,5 +51,5 @@ def test_a_row_of_creations_is_told_once_and_as_a_whole(
 )
 def test_removals_are_told_but_for_what_ended_by_itself(kind: ActionKind, reason: Reason, count: int) -> None:
     plan = Plan(KEY, 1, (Action(kind, reason, "1", "a"), Action(kind, reason, "2", "b")))
-    assert going(FIVE, plan) == count
-    assert going(replace(FIVE, numbered=False), plan) == 0
+    assert removal_count(FIVE, plan) == count
+    assert removal_count(replace(FIVE, numbered=False), plan) == 0

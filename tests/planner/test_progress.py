@@ -6,8 +6,8 @@ import pytest
 
 from skep.model.plan import NoteKind
 from skep.model.state import ConditionType, Desired, Ledger, Member, Observed, Progress, Record
-from skep.planner.conditions import advanced, conditions, is_converged
-from skep.planner.messages import news
+from skep.planner.conditions import conditions, is_converged, next_progress
+from skep.planner.messages import events_between
 from skep.planner.planner import plan
 from tests.planner.notation import NUMBERED_LIMITS, OLD, cattle, ledger, numbered, observed, service
 from tests.planner.row import NOW_S
@@ -46,7 +46,7 @@ def told(progress: Progress | None) -> str:
 )
 def test_progress_is_more_updated_fewer_old_or_more_that_serve(why: str, members: str, before: str, after: str) -> None:
     """W46: against the best that there was, so that what ends again and again makes none."""
-    assert told(advanced(FOUR, observed(members), ledger(before), NOW_S)) == after
+    assert told(next_progress(FOUR, observed(members), ledger(before), NOW_S)) == after
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_w46_an_old_one_that_dies_in_a_roll_that_proves_nothing_brings_it_no_clo
     why: str, members: str, after: str
 ) -> None:
     desired = replace(FOUR, settled=OLD)
-    assert told(advanced(desired, observed(members), ledger("progress 1 3 3 40"), NOW_S)) == after
+    assert told(next_progress(desired, observed(members), ledger("progress 1 3 3 40"), NOW_S)) == after
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_w46_an_old_one_that_dies_in_a_roll_that_proves_nothing_brings_it_no_clo
     ids=["a new spec", "held", "held unheard", "paused", "withheld", "removed", "nobody answers", "machines"],
 )
 def test_what_waits_for_something_else_is_not_late(desired: Desired, silent: str, after: str) -> None:
-    found = advanced(desired, observed("1=m1@a", silent), ledger("progress 1 0 1 40"), NOW_S)
+    found = next_progress(desired, observed("1=m1@a", silent), ledger("progress 1 0 1 40"), NOW_S)
     assert told(found) == after
 
 
@@ -90,10 +90,10 @@ def test_what_waits_for_something_else_is_not_late(desired: Desired, silent: str
 def test_what_has_arrived_stays_so_while_it_waits_and_afterwards(waits: dict[str, str]) -> None:
     """Its end is written down at once, and not when the wait is over; what ends meanwhile is no matter of the roll."""
     waiting, all_there = replace(FOUR, **waits), observed("1=m1@a 2=m2@a 3=m3@a 4=m4@a")
-    arrived = advanced(waiting, all_there, ledger(""), NOW_S)
+    arrived = next_progress(waiting, all_there, ledger(""), NOW_S)
     assert told(arrived) == "progress 4 0 4 100 complete"
     for desired, members in ((waiting, "1=m1@a"), (FOUR, "1=m1@a")):
-        assert advanced(desired, observed(members), Ledger(progress=arrived), NOW_S + 50) == arrived
+        assert next_progress(desired, observed(members), Ledger(progress=arrived), NOW_S + 50) == arrived
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ def test_what_has_arrived_stays_so_while_it_waits_and_afterwards(waits: dict[str
 def test_of_a_service_its_tasks_count(updated: int, running: int, current: bool, after: str) -> None:
     member = Member("s1", "s", "new" if current else "old", running=running, wanted=4, updated=updated)
     books = ledger("progress 0 4 4 40")
-    assert told(advanced(service(limits=TIMED), Observed((member,)), books, NOW_S)) == after
+    assert told(next_progress(service(limits=TIMED), Observed((member,)), books, NOW_S)) == after
 
 
 def test_a_roll_that_is_late_is_a_condition_with_its_cause_and_is_told_once() -> None:
@@ -117,14 +117,16 @@ def test_a_roll_that_is_late_is_a_condition_with_its_cause_and_is_told_once() ->
         "the rollout has stalled: no progress for 60 s (1 updated, 1 outdated, 1 available); refused"
     )
     before, after = Record(FOUR.key), Record(FOUR.key, conditions=stated)
-    assert "ProgressDeadlineExceeded" in [n.reason for n in news(before, after, numbered=True, now_s=NOW_S)]
-    assert "ProgressDeadlineExceeded" not in [n.reason for n in news(after, after, numbered=True, now_s=NOW_S)]
+    assert "ProgressDeadlineExceeded" in [n.reason for n in events_between(before, after, numbered=True, now_s=NOW_S)]
+    assert "ProgressDeadlineExceeded" not in [
+        n.reason for n in events_between(after, after, numbered=True, now_s=NOW_S)
+    ]
 
 
 def test_it_is_no_condition_any_more_once_something_came_closer() -> None:
     seen, late = observed("1=m1~@a 2=m2@a 3=m3@a"), ledger("progress 1 1 2 0")
     assert NoteKind.PROGRESS_DEADLINE_EXCEEDED in {n.kind for n in plan(FOUR, seen, late, NOW_S).notes}
-    moved = Ledger(progress=advanced(FOUR, seen, late, NOW_S))
+    moved = Ledger(progress=next_progress(FOUR, seen, late, NOW_S))
     assert NoteKind.PROGRESS_DEADLINE_EXCEEDED not in {n.kind for n in plan(FOUR, seen, moved, NOW_S).notes}
 
 

@@ -13,7 +13,7 @@ from skep.model.machine import NO_TAGS, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health, Phase
 from skep.plugins.flavors.swarm import SwarmFlavor
-from skep.plugins.flavors.swarm_host import HostCluster, SeenSwarmFile
+from skep.plugins.flavors.swarm_host import HostCluster, SwarmIdFile
 from skep.ports import DrainRequest
 from tests.conditions import until
 from tests.fakes.engine import FakeEngines
@@ -66,7 +66,7 @@ class Stage:
         self.world = World(SimClock(), Random(1))
         self.world.watch(one_init(self.world))
         self.net = ByAddress(self.world)
-        self.seen = SeenSwarmFile(folder / "state" / "swarm")
+        self.seen = SwarmIdFile(folder / "state" / "swarm")
         self.bootstrap = bootstrap
         self.phases: list[Phase] = []
         self.template = Text()

@@ -108,7 +108,7 @@ async def test_machines_are_taken_along_from_the_shared_folder(tmp_path: Path) -
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text)
     os.utime(machine, (1000, 1000))
-    await TerraformFolder(now, SystemClock()).take_along(before)
+    await TerraformFolder(now, SystemClock()).migrate_from(before)
     assert {file: file.read_text() for file in files_in(now)} == {
         now / file.relative_to(before): text for file, text in taken.items()
     }
@@ -121,12 +121,12 @@ async def test_nothing_is_taken_along_twice_or_without_machines(tmp_path: Path) 
     before, now = tmp_path / "tmp", tmp_path / "now"
     before.mkdir()
     (before / "main.tf").touch()
-    await TerraformFolder(now, SystemClock()).take_along(before)
+    await TerraformFolder(now, SystemClock()).migrate_from(before)
     assert not now.exists()
     (before / "instance-1.tf.json").touch()
     now.mkdir()
     (now / "instance-2.tf.json").touch()
-    await TerraformFolder(now, SystemClock()).take_along(before)
+    await TerraformFolder(now, SystemClock()).migrate_from(before)
     assert (len(files_in(now)), len(files_in(before))) == (1, 2)
 
 
@@ -136,7 +136,7 @@ async def test_a_folder_made_by_hand_leaves_no_machine_behind(tmp_path: Path) ->
     (tmp_path / "instance-1.tf.json").touch()
     (now / "main.tf").touch()
     with pytest.raises(RefusedError, match="is not empty"):
-        await TerraformFolder(now, SystemClock()).take_along(tmp_path)
+        await TerraformFolder(now, SystemClock()).migrate_from(tmp_path)
     (now / "main.tf").unlink()
-    await TerraformFolder(now, SystemClock()).take_along(tmp_path)
+    await TerraformFolder(now, SystemClock()).migrate_from(tmp_path)
     assert files_in(tmp_path) == {now / "instance-1.tf.json"}

@@ -8,11 +8,10 @@ from collections.abc import AsyncIterator, Callable, Iterable
 from dataclasses import dataclass, field
 from random import Random
 
-from skep.controller.clusters import ClusterBook
-from skep.controller.control_plane import Core, Options
-from skep.controller.control_plane import World as Ports
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import Wakeups
 from skep.model.engine import StaticCluster
 from skep.model.errors import StaleTermError
 from skep.model.views import KeyView
@@ -39,7 +38,7 @@ class PlainSecrets:
 class Life:
     """One controller process: a core, its task and its gate to the world."""
 
-    def __init__(self, core: Core, gate: Gate) -> None:
+    def __init__(self, core: ControlPlane, gate: Gate) -> None:
         self.core, self.gate = core, gate
         self.task = asyncio.create_task(core.run("sim"), name="core")
 
@@ -78,7 +77,7 @@ class Simulation:
     random: Random
     clock: SimClock
     store: MemoryStore = field(default_factory=MemoryStore)
-    core: Core | None = None
+    core: ControlPlane | None = None
     ending: set[str] = field(default_factory=set)
     static: tuple[StaticCluster, ...] = ()
     more: dict[str, InstancePlugin] = field(default_factory=dict)
@@ -89,11 +88,11 @@ class Simulation:
         gate = Gate(self.world, crash_at)
         return Life(self._build(gate), gate)
 
-    def _build(self, gate: Gate) -> Core:
-        hub, store, clock = Hub(), GatedStore(self.store, gate), GatedClock(self.clock, gate)
+    def _build(self, gate: Gate) -> ControlPlane:
+        wakeups, store, clock = Wakeups(), GatedStore(self.store, gate), GatedClock(self.clock, gate)
         engines, machines = GatedEngines(self.world, gate), gated_instances(self.world, gate)
-        static = EngineBook(self.static, engines, clock, hub.cluster_changed)
-        clusters = ClusterBook(store, engines, self.clock, hub.cluster_changed, static)
+        static = StaticClusters(self.static, engines, clock, wakeups.cluster_changed)
+        clusters = ClusterRegistry(store, engines, self.clock, wakeups.cluster_changed, static)
         flavors: dict[str, FlavorPlugin] = {
             "flavor-swarm": SwarmFlavor(clusters, engines, clock, self.random),
             "flavor-vanilla": VanillaFlavor(),
@@ -101,7 +100,7 @@ class Simulation:
         instances: dict[str, InstancePlugin] = {"instance-sim": machines}
         flavors["flavor-combo"] = ComboFlavor(PluginRegistry(instances, flavors))
         self.plugins = PluginRegistry({**instances, **self.more}, flavors)
-        ports = Ports(
+        ports = Dependencies(
             store=store,
             clock=clock,
             rng=self.random,
@@ -111,12 +110,12 @@ class Simulation:
             engines=engines,
             static=static,
             clusters=clusters,
-            hub=hub,
+            wakeups=wakeups,
         )
-        return Core(ports, Options())
+        return ControlPlane(ports, Options())
 
     @contextlib.asynccontextmanager
-    async def running(self) -> AsyncIterator[Core]:
+    async def running(self) -> AsyncIterator[ControlPlane]:
         """A controller that runs inside the block; leaving it is a crash: nothing is said or finished."""
         life = self.begin()
         self.core = life.core

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from functools import partial
 
-from skep.controller.control_plane import Core
+from skep.controller.control_plane import ControlPlane
 from skep.model.engine import Container
 from skep.model.errors import RefusedError
 from skep.model.spec import Key, Kind
@@ -174,14 +174,14 @@ class JobScenario(ContainerScenario):
     def _one(self) -> list[str]:
         return [self.rng.choice(sorted(self.wanted))] if self.wanted else []
 
-    async def _with_one(self, do: Callable[[Core, Key], Awaitable[object]]) -> None:
+    async def _with_one(self, do: Callable[[ControlPlane, Key], Awaitable[object]]) -> None:
         for name in self._one():
             await self._said(name, do)
 
-    async def _said(self, name: str, do: Callable[[Core, Key], Awaitable[object]]) -> bool:
+    async def _said(self, name: str, do: Callable[[ControlPlane, Key], Awaitable[object]]) -> bool:
         """Whether it was taken: there may be nothing to roll back to."""
 
-        async def ask(core: Core) -> bool:
+        async def ask(core: ControlPlane) -> bool:
             try:
                 await do(core, Key(Kind.WORKLOAD, name))
             except RefusedError:
@@ -233,7 +233,7 @@ class JobScenario(ContainerScenario):
         return f"{kept} are kept" if any(number > 1 for number in kept.values()) else ""
 
 
-async def _scaled(count: int, core: Core, key: Key) -> object:
+async def _scaled(count: int, core: ControlPlane, key: Key) -> object:
     return await core.scale(key, count, "sim")
 
 

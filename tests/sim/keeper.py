@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 import structlog
 
-from skep.controller.control_plane import Core
+from skep.controller.control_plane import ControlPlane
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.planner.members import LASTING_MAX_S
 from skep.specs.parse import SourceFile
@@ -229,7 +229,7 @@ class Keeper:
         await self._ask(lambda core: core.delete(files, "sim", True))
         self.sim.world.kernel.history.append(f"{self._now_s():9.3f} .. deleted {files[0].text}")
 
-    async def _ask(self, request: Callable[[Core], Awaitable[T]]) -> T:
+    async def _ask(self, request: Callable[[ControlPlane], Awaitable[T]]) -> T:
         """Asked again until a controller has lived long enough to answer."""
         for _ in range(1000):
             await self._revive()

@@ -7,12 +7,12 @@ import random
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.ledger import Outcome, Sight, advance, begin, forgive, settle
+from skep.controller.ledger import Observation, Outcome, advance, begin, forgive, settle
 from skep.model.errors import NoImageError, RejectedError, UnavailableError
 from skep.model.plan import REMOVALS, Action, ActionKind, Plan
 from skep.model.state import Desired, Entry, Health, Ledger, Life, Member, Observed, Phase
 from skep.planner.conditions import is_converged
-from skep.planner.health import Sickness
+from skep.planner.health import HealthTimers
 from skep.planner.invariants import check_plan
 from tests.sim.planner_world import BrokenPromiseError, Planner
 
@@ -142,7 +142,7 @@ class ContainerSimulation:
         """The last template that all followed, as the record knows it."""
         self.as_before: list[str] = []
         """Requests of those that were made of it while another one was rolled out."""
-        self.sickness = Sickness()
+        self.sickness = HealthTimers()
         self.tasks: dict[str, Task] = {}
         self.outcomes: dict[str, Outcome] = {}
         self.observed, self.taken_s = Observed(), 0.0
@@ -197,7 +197,7 @@ class ContainerSimulation:
         self.observed = self.sickness.timed(self.desired, self.engines.listing(), self.now_s)
 
     def _settle(self) -> tuple[Entry, ...]:
-        sight = Sight(self.desired, self.observed, self.taken_s, frozenset(self.tasks), dict(self.outcomes))
+        sight = Observation(self.desired, self.observed, self.taken_s, frozenset(self.tasks), dict(self.outcomes))
         settled = settle(self.ledger, sight, self.now_s, 0.5)
         self.ledger = settled.ledger
         awaited = {e.request for e in self.ledger.entries if e.phase is Phase.AWAITED}
@@ -220,7 +220,7 @@ class ContainerSimulation:
         self.as_before += [e.request for e in begun if e.kind is ActionKind.CREATE and self._is_settled(e)]
         self.batches += [len(made)] if made else []
         if crashes:
-            self.tasks, self.outcomes, self.sickness = {}, {}, Sickness()
+            self.tasks, self.outcomes, self.sickness = {}, {}, HealthTimers()
             self.engines.seen = {s: m for s, m in self.engines.seen.items() if s not in self.engines.silent_since}
             self.engines.lost = set()
             self.engines.silent_since = dict.fromkeys(self.engines.silent_since, self.now_s)

@@ -8,11 +8,10 @@ from pathlib import Path
 from random import Random
 
 from skep.clock import SystemClock
-from skep.controller.clusters import ClusterBook
-from skep.controller.control_plane import Core, Options
-from skep.controller.control_plane import World as Ports
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import Wakeups
 from skep.docker.engine import DockerEngines
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
@@ -54,11 +53,11 @@ class Site:
 
     def __init__(self, clock: Clock, folder: Path) -> None:
         self.clock, self.store = clock, CountedStore()
-        hub, engines = Hub(), DockerEngines()
-        static = EngineBook((), engines, clock, hub.wake_cluster)
+        wakeups, engines = Wakeups(), DockerEngines()
+        static = StaticClusters((), engines, clock, wakeups.wake_cluster)
         self.files, self.simulator = FileInstances(folder), SimulatorInstances(clock)
         instances = {"instance-file": self.files, "instance-simulator": self.simulator, "talkative": Talkative(folder)}
-        ports = Ports(
+        ports = Dependencies(
             store=self.store,
             clock=clock,
             rng=Random(1),
@@ -67,10 +66,10 @@ class Site:
             secrets=PlainSecrets(),
             engines=engines,
             static=static,
-            clusters=ClusterBook(self.store, engines, clock, hub.wake_cluster, static),
-            hub=hub,
+            clusters=ClusterRegistry(self.store, engines, clock, wakeups.wake_cluster, static),
+            wakeups=wakeups,
         )
-        self.core = Core(ports, Options())
+        self.core = ControlPlane(ports, Options())
 
     async def apply(self, plugin: str, allocation: dict[str, object], *init: str, **properties: object) -> None:
         """`init`: lines of the machines' script."""

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from skep.controller.image_digests import fixed
+from skep.controller.image_digests import pin
 from skep.model.engine import Image
 from skep.model.state import Record
 from skep.model.views import ApplyOptions
@@ -258,5 +258,5 @@ HELD = [
 def test_looked_at_again(image: str, id: str, told: str | None, held: list[str], expected: tuple[str, str]) -> None:
     document = document_of(WEB_OF)
     record = Record(document.key, image=image, image_spec=TAG, image_id=id)
-    after = fixed(document, record, TAG, told, [Image(one) for one in held])
+    after = pin(document, record, TAG, told, [Image(one) for one in held])
     assert (after.image, after.image_id) == expected

@@ -131,8 +131,8 @@ async def test_a_store_whose_folder_was_removed_says_so_and_is_written_anew(stor
     assert store.displaced() == f"the state directory {state} was removed while skep was running"
     with pytest.raises(SkepError, match=r"cannot write to the store: the state directory .* was removed"):
         await store.put("spec/workload/web", b"lost")
-    assert await store.write_anew()
+    assert await store.recreate_file()
     assert store.displaced() == f"the state directory {state} was replaced while skep was running"
-    assert not await store.write_anew()
+    assert not await store.recreate_file()
     await store.close()
     assert await documents(state) == {"spec/workload/web": b"one"}

@@ -15,7 +15,7 @@ import structlog
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.errors import Problem, problem_response
-from skep.api.server import LimitedProtocol, Patience, listen_tcp, serve_on
+from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
 from skep.specs.endpoints import loopback_address
 
 log = structlog.get_logger()
@@ -58,9 +58,9 @@ class LoopbackProtocol(LimitedProtocol):
 class LoopbackServer:
     """Serves the application on a loopback address. `port` is 0 until the server listens."""
 
-    def __init__(self, address: str, app: ASGIApp, patience: Patience | None = None) -> None:
+    def __init__(self, address: str, app: ASGIApp, patience: ServerTimeouts | None = None) -> None:
         self._host, self._wanted = loopback_address(address)
-        self._app, self._patience = app, patience or Patience()
+        self._app, self._patience = app, patience or ServerTimeouts()
         self.port = 0
 
     async def serve(self, stop: asyncio.Event) -> None:

@@ -1,4 +1,4 @@
-"""The routes of the HTTP API. Each route calls the control plane through `Front`."""
+"""The routes of the HTTP API. Each route calls the control plane through `ControlPlaneApi`."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -12,7 +12,7 @@ from pydantic.alias_generators import to_pascal
 
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
 from skep.api.events import SEQ_MAX, stream_router
-from skep.api.interface import FileParser, Front, ImageName, Info, Removal, may_change, until_stop, who
+from skep.api.interface import ControlPlaneApi, FileParser, ImageName, Info, Removal, may_change, until_stop, who
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
 from skep.api.schemas import (
@@ -41,7 +41,7 @@ from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
 # --- Health and metrics
 
 
-def health_router(front: Front) -> APIRouter:
+def health_router(front: ControlPlaneApi) -> APIRouter:
     """GET /healthz, /readyz and /metrics."""
     router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
 
@@ -65,7 +65,7 @@ def health_router(front: Front) -> APIRouter:
     return router
 
 
-async def _reading(front: Front) -> MetricsSample:
+async def _reading(front: ControlPlaneApi) -> MetricsSample:
     """A server that is not ready reports only on itself."""
     info = front.info()
     if not front.is_ready():
@@ -130,7 +130,7 @@ class StatusBody(BaseModel):
     current_count: int
 
 
-def state_manager_router(front: Front, reading: FileParser) -> APIRouter:
+def state_manager_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
     """POST /submit and GET /status."""
     router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
 
@@ -195,7 +195,7 @@ class Image:
     image: str
 
 
-def create_api(front: Front) -> FastAPI:
+def create_api(front: ControlPlaneApi) -> FastAPI:
     """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
     app = FastAPI(
         title="skep",
@@ -233,7 +233,7 @@ def _document_router(app: FastAPI) -> APIRouter:
     return router
 
 
-def _files_router(front: Front, reading: FileParser) -> APIRouter:
+def _files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
     router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 415, 502))
 
     @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
@@ -259,7 +259,7 @@ def _files_router(front: Front, reading: FileParser) -> APIRouter:
     return router
 
 
-def _status_router(front: Front, listing: Listing) -> APIRouter:
+def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
     @router.get("/status", response_model=answer(Status), operation_id="status")
@@ -291,7 +291,7 @@ def _status_router(front: Front, listing: Listing) -> APIRouter:
     return router
 
 
-def _clusters_router(front: Front) -> APIRouter:
+def _clusters_router(front: ControlPlaneApi) -> APIRouter:
     router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
     @router.post("/{name}/recover", response_model=answer(RecoveryView), operation_id="recover")
@@ -302,7 +302,7 @@ def _clusters_router(front: Front) -> APIRouter:
     return router
 
 
-def _reading_router(front: Front, kind: Kind, listing: Listing) -> APIRouter:
+def _reading_router(front: ControlPlaneApi, kind: Kind, listing: Listing) -> APIRouter:
     router = APIRouter(responses=COMMON_ERRORS)
     named = problems(404)
 
@@ -328,7 +328,7 @@ def _reading_router(front: Front, kind: Kind, listing: Listing) -> APIRouter:
     return router
 
 
-def _changing_router(front: Front, kind: Kind) -> APIRouter:
+def _changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
     router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
     change, with_body = answer(ChangeView), problems(415)
 

@@ -9,7 +9,7 @@ from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 
 from skep.api.errors import COMMON_ERRORS
-from skep.api.interface import Front, until_stop
+from skep.api.interface import ControlPlaneApi, until_stop
 from skep.api.schemas import answer
 from skep.model.errors import SkepError
 from skep.model.state import Event
@@ -40,7 +40,7 @@ class Gap:
     next: int
 
 
-def stream_router(front: Front) -> APIRouter:
+def stream_router(front: ControlPlaneApi) -> APIRouter:
     """GET /v1/events/stream."""
     router = APIRouter(tags=["status"])
 
@@ -67,7 +67,7 @@ def stream_router(front: Front) -> APIRouter:
     return router
 
 
-async def _stream(request: Request, front: Front, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
+async def _stream(request: Request, front: ControlPlaneApi, after: int, key: str, newest: int) -> AsyncIterator[bytes]:
     """Only the client's position in the journal is kept. A client that falls behind gets a gap event."""
     yield b": events of skep\n\n"
     if after > newest:
@@ -78,7 +78,7 @@ async def _stream(request: Request, front: Front, after: int, key: str, newest: 
         yield text
 
 
-async def _batch(request: Request, front: Front, after: int, key: str) -> tuple[bytes, int] | None:
+async def _batch(request: Request, front: ControlPlaneApi, after: int, key: str) -> tuple[bytes, int] | None:
     """The next events as text, and the number of the last one. None ends the stream."""
     try:
         found = await until_stop(request, front.events(after, HEARTBEAT_S))

@@ -36,7 +36,7 @@ class Info:
     pid: int
 
 
-class Front(Protocol):
+class ControlPlaneApi(Protocol):
     """The operations of the control plane. Every method may raise any SkepError; NotFoundError for an unknown key.
 
     `who`: the client, as a socket's user or a certificate's name.
@@ -149,13 +149,13 @@ class Removal:
         if self.cascade and self.orphan:
             raise InvalidError([Fault("cannot be combined with cascade", "orphan")])
 
-    async def of_key(self, front: Front, key: Key) -> tuple[ChangeView, ...]:
+    async def of_key(self, front: ControlPlaneApi, key: Key) -> tuple[ChangeView, ...]:
         """Delete or free one object. Returns a change for each affected object."""
         if self.orphan:
             return (await front.free(key, self.who, self.why, self.if_generation),)
         return await front.remove(key, self.who, self.cascade, why=self.why, if_generation=self.if_generation)
 
-    async def of_files(self, front: Front, files: Sequence[SourceFile]) -> tuple[ChangeView, ...]:
+    async def of_files(self, front: ControlPlaneApi, files: Sequence[SourceFile]) -> tuple[ChangeView, ...]:
         """Delete or free the objects in the files, skipping missing ones. With `orphan`, raises RefusedError and
         changes nothing if one of them is already being deleted."""
         if not self.orphan:
@@ -167,7 +167,7 @@ class Removal:
             raise RefusedError(f"deletion of {', '.join(sorted(going))} is already in progress; nothing was freed")
         return tuple([change for key in keys for change in await self._freed_if_there(front, key)])
 
-    async def _freed_if_there(self, front: Front, key: Key) -> tuple[ChangeView, ...]:
+    async def _freed_if_there(self, front: ControlPlaneApi, key: Key) -> tuple[ChangeView, ...]:
         try:
             return await self.of_key(front, key)
         except NotFoundError:

@@ -138,7 +138,7 @@ def shown_address(host: str, port: int) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Patience:
+class ServerTimeouts:
     """The timeouts of a server.
 
     `request_s`: to receive a request, from the connect or its first byte. Allows 4 MiB at 140 kB/s.
@@ -156,7 +156,7 @@ class Patience:
 class ServerConfig(uvicorn.Config):
     """uvicorn's settings, with skep's timeouts."""
 
-    patience = Patience()
+    patience = ServerTimeouts()
 
 
 HEAD_BYTES_MAX = 64 * 1024
@@ -312,10 +312,10 @@ def user(uid: int) -> str:
 class ApiServer:
     """Serves an application on a Unix socket. Installs no signal handlers, so a process can run several servers."""
 
-    def __init__(self, socket_path: Path, app: ASGIApp, patience: Patience | None = None) -> None:
+    def __init__(self, socket_path: Path, app: ASGIApp, patience: ServerTimeouts | None = None) -> None:
         self._path = socket_path
         self._app = app
-        self._patience = patience or Patience()
+        self._patience = patience or ServerTimeouts()
 
     async def serve(self, stop: asyncio.Event) -> None:
         """Serve until `stop`, then finish running requests and remove the socket.
@@ -334,7 +334,7 @@ async def serve_on(
     listener: socket.socket,
     app: ASGIApp,
     protocol: type[LimitedProtocol],
-    patience: Patience,
+    patience: ServerTimeouts,
     stop: asyncio.Event,
     admit: Admit | None = None,
 ) -> None:
@@ -360,7 +360,9 @@ async def serve_on(
         server.close_listeners()
 
 
-def _config(app: ASGIApp, protocol: type[LimitedProtocol], patience: Patience, stop: asyncio.Event) -> uvicorn.Config:
+def _config(
+    app: ASGIApp, protocol: type[LimitedProtocol], patience: ServerTimeouts, stop: asyncio.Event
+) -> uvicorn.Config:
     async def answer(scope: Scope, receive: Receive, send: Send) -> None:
         scope["state"].setdefault("stop", stop)
         refused: tuple[int, Problem] | None = scope["state"].get("refused")

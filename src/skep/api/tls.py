@@ -20,7 +20,7 @@ from starlette.types import ASGIApp
 
 from skep.api.access import Role, foreign_page, tls_peer
 from skep.api.errors import Problem
-from skep.api.server import LimitedProtocol, Patience, listen_tcp, serve_on, shown_address
+from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.files import Stamps, stamps, unreadable
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import listen_address
@@ -354,12 +354,12 @@ class TlsServer:
         address: str,
         app: ASGIApp,
         certificates: Certificates,
-        patience: Patience | None = None,
+        patience: ServerTimeouts | None = None,
         handshake_s: float = HANDSHAKE_S,
     ) -> None:
         """Raises ValueError for an invalid address."""
         self._host, self._wanted = listen_address(address)
-        self._app, self._patience = app, patience or Patience()
+        self._app, self._patience = app, patience or ServerTimeouts()
         self._door = TlsAcceptor(certificates, Refusals(), handshake_s)
         self.port = 0
 

@@ -41,7 +41,7 @@ from skep.certificates.ca import (
     role_of,
     sign,
 )
-from skep.files import alone_in, owner
+from skep.files import lock_folder, owner
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError
 
 # --- Reading and writing files
@@ -100,7 +100,7 @@ def _make_folder(path: Path) -> None:
 
 def write_new_folder(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> bool:
     """Atomically creates a directory with these files (content and mode). Returns False if it exists."""
-    with _writing(folder), alone_in(folder.parent):
+    with _writing(folder), lock_folder(folder.parent):
         _remove_draft_folders(folder.parent)
         draft = Path(tempfile.mkdtemp(prefix=f".{folder.name}.", suffix=".new", dir=folder.parent))  # 0700
         try:
@@ -119,7 +119,7 @@ def write_new_folder(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> bo
 
 def remove_draft_folders(folder: Path) -> None:
     """Removes temporary directories left by killed processes, because they contain keys."""
-    with _writing(folder), alone_in(folder):
+    with _writing(folder), lock_folder(folder):
         _remove_draft_folders(folder)
 
 
@@ -128,7 +128,7 @@ def replace_files(folder: Path, files: Mapping[str, tuple[bytes, int]]) -> None:
 
     The directory itself is kept, because it may be mounted elsewhere.
     """
-    with _writing(folder), alone_in(folder), contextlib.ExitStack() as leftovers:
+    with _writing(folder), lock_folder(folder), contextlib.ExitStack() as leftovers:
         _remove_draft_files(folder, files)
         drafts = []
         for name, (data, mode) in files.items():

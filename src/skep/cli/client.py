@@ -7,8 +7,8 @@ from __future__ import annotations
 import os
 from _socket import AF_UNIX, SOCK_STREAM, socket
 
-from skep.blocking_http import AnswerError, exchange, read_json, write_request
-from skep.cli.output import BrokenOff, Failure, NoServer, Refusal
+from skep.blocking_http import ResponseError, exchange, read_json, write_request
+from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal
 from skep.discovery import NoHomeError, default_state_dir
 
 TYPE_CHECKING = False
@@ -47,10 +47,10 @@ class Client:
         except TimeoutError as error:
             raise Failure(f"the server at {self.path} did not respond within {timeout_s:g} s") from error
         except OSError as error:
-            raise BrokenOff(
+            raise ConnectionLost(
                 f"lost the connection to the server at {self.path}: {error or type(error).__name__}"
             ) from error
-        except AnswerError as error:
+        except ResponseError as error:
             raise Failure(f"the process at {self.path} is not a skep server: {error}") from error
         finally:
             connection.close()

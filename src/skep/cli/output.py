@@ -34,7 +34,7 @@ class NoServer(Failure):
     """No process listens on the socket."""
 
 
-class BrokenOff(Failure):
+class ConnectionLost(Failure):
     """The connection closed before the response was complete. The request may have taken effect."""
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 # --- States
 
-TROUBLES = (
+PROBLEM_STATES = (
     ("RollRefused", True, "Refused"),
     ("Progressing", False, "Failed"),
     ("NameConflict", True, "Conflict"),
@@ -77,7 +77,7 @@ def state_of(view: View) -> State:
     if view["converged"] and not view["removed"]:
         return State("Ready", _rollback_detail(view))
     found = {condition["type"]: condition for condition in view["conditions"]}
-    for kind, status, word in TROUBLES:
+    for kind, status, word in PROBLEM_STATES:
         condition = found.get(kind)
         if condition is not None and condition["status"] is status:
             if condition["reason"] == "Paused":

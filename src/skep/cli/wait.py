@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from skep.blocking_http import quoted, read_json
 from skep.cli.client import Client
-from skep.cli.output import BrokenOff, Failure, NoServer, Refusal, Table, age, moment, plain
+from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, moment, plain
 from skep.cli.resources import key_named, validate_key
 from skep.cli.tables import state_of
 
@@ -108,7 +108,7 @@ def open_progress() -> Iterator[Progress]:
 # --- Competing changes
 
 
-class Rivals:
+class CompetingChanges:
     """Reads the history of a key once for each newer generation."""
 
     def __init__(self, client: Client) -> None:
@@ -123,7 +123,7 @@ class Rivals:
         if self._known.get(key, (0, ""))[0] != newest:
             try:
                 history = self._client.get(f"/v1/{view['kind']}s/{quoted(view['name'])}/history")
-            except (Refusal, NoServer, BrokenOff):  # the object or the server is gone; the next poll shows which
+            except (Refusal, NoServer, ConnectionLost):  # the object or the server is gone; the next poll shows which
                 return ""
             self._known[key] = newest, rival(history, generation, count=count, gone=gone)
         return self._known[key][1]
@@ -209,7 +209,7 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
 
 def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
     """Return once all goals are met. Raises Failure if a goal fails or the time runs out."""
-    began_s, rivals = time.monotonic(), Rivals(client)
+    began_s, rivals = time.monotonic(), CompetingChanges(client)
     deadline_s = began_s + timeout_s
     with open_progress() as progress:
         while True:
@@ -230,7 +230,7 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
             time.sleep(POLL_S)
 
 
-def _superseded(goal: Goal, view: View | None, rivals: Rivals) -> Line | None:
+def _superseded(goal: Goal, view: View | None, rivals: CompetingChanges) -> Line | None:
     """A failed line if another change superseded the goal, otherwise None."""
     if not goal.own or view is None:
         return None
@@ -277,7 +277,7 @@ def _read(client: Client, deadline_s: float, progress: Progress) -> dict[str, Vi
     while True:
         try:
             return views_of(client)
-        except (NoServer, BrokenOff):
+        except (NoServer, ConnectionLost):
             if time.monotonic() >= give_up_s:
                 raise
             progress.say(f"no server answers at {client.path}: waiting for it")
@@ -288,7 +288,7 @@ def first_views(client: Client, timeout_s: float) -> dict[str, View]:
     """Fetch the initial views. Waits briefly for a server that is starting."""
     try:
         return views_of(client)
-    except (NoServer, BrokenOff):
+    except (NoServer, ConnectionLost):
         with open_progress() as progress:
             return _read(client, time.monotonic() + timeout_s, progress)
 

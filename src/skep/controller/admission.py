@@ -1,17 +1,17 @@
 """Admission checks, run before a spec is stored.
 
-`Validator` reports everything that plugins or Docker would reject, with file, line and path. `Harm` rejects valid specs
-that would break a running Swarm or orphan machines.
+`Validator` reports everything that plugins or Docker would reject, with file, line and path. `SafetyCheck` rejects
+valid specs that would break a running Swarm or orphan machines.
 """
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from skep.controller.clusters import ClusterBook, Topology
-from skep.controller.engines import EngineBook
+from skep.controller.clusters import ClusterRegistry, Topology
+from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import GROUP_TAG
-from skep.controller.repository import Catalog
+from skep.controller.repository import SpecCatalog
 from skep.model.engine import ClusterKind
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RefusedError, SkepError
 from skep.model.machine import InstanceDescription
@@ -19,7 +19,7 @@ from skep.model.plan import ActionKind
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Record, Role
 from skep.planner.docker_limits import faults_on
-from skep.ports import Places, Plugins, can
+from skep.ports import ChecksLogicalIds, Plugins, can
 from skep.specs.canonical import to_json
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, is_unknown, spec_of
@@ -67,7 +67,9 @@ class SwarmMove:
 class SwarmLookup:
     """Looks up the Swarm ID of every cluster, probing static clusters if due."""
 
-    def __init__(self, catalog: Catalog, topology: Topology, clusters: ClusterBook, static: EngineBook) -> None:
+    def __init__(
+        self, catalog: SpecCatalog, topology: Topology, clusters: ClusterRegistry, static: StaticClusters
+    ) -> None:
         self._catalog, self._topology, self._clusters, self._static = catalog, topology, clusters, static
 
     async def homes(self, old: GroupSpec, new: GroupSpec) -> SwarmMove:
@@ -122,7 +124,7 @@ class ExistingMachines:
 class MachineLookup:
     """Finds a group's previous spec, and lists its machines through that spec's plugin."""
 
-    def __init__(self, catalog: Catalog, plugins: Plugins, record: ReadRecord) -> None:
+    def __init__(self, catalog: SpecCatalog, plugins: Plugins, record: ReadRecord) -> None:
         self._catalog, self._plugins, self._record = catalog, plugins, record
 
     async def before(self, key: Key) -> PreviousSpec | None:
@@ -270,16 +272,16 @@ _ROLL_TO_ONE = (
 """Rejected up front. Otherwise the other managers would be removed before the rollout is refused."""
 
 
-class Harm:
+class SafetyCheck:
     """Rejects specs that would break a Swarm or orphan machines. Used by apply, commit, rollback and plan."""
 
     def __init__(
         self,
-        catalog: Catalog,
+        catalog: SpecCatalog,
         topology: Topology,
         plugins: Plugins,
-        clusters: ClusterBook,
-        static: EngineBook,
+        clusters: ClusterRegistry,
+        static: StaticClusters,
         record: ReadRecord,
     ) -> None:
         self._topology, self._static = topology, static
@@ -377,10 +379,10 @@ def _being_deleted(spec: GroupSpec) -> str:
 # --- Validation
 
 
-class Destinations:
+class ClusterKinds:
     """Finds the kind of each workload's cluster, from the stored specs and those being applied."""
 
-    def __init__(self, catalog: Catalog, topology: Topology, static: EngineBook) -> None:
+    def __init__(self, catalog: SpecCatalog, topology: Topology, static: StaticClusters) -> None:
         self._catalog, self._topology, self._static = catalog, topology, static
 
     async def kinds(self, specs: Sequence[Spec]) -> Mapping[Key, ClusterKind]:
@@ -404,7 +406,7 @@ class Destinations:
 class Validator:
     """Validates groups with their plugins, and workloads against Docker's limits."""
 
-    def __init__(self, plugins: Plugins, destinations: Destinations | None = None) -> None:
+    def __init__(self, plugins: Plugins, destinations: ClusterKinds | None = None) -> None:
         """Without `destinations`, only the limits common to all cluster kinds are checked."""
         self._plugins, self._destinations = plugins, destinations
 
@@ -436,7 +438,7 @@ class Validator:
     async def _instance(self, spec: GroupSpec) -> None:
         plugin = self._plugins.instance(spec.instance.plugin)
         await plugin.validate(spec.instance.properties)
-        if spec.allocation.logical_ids and can(plugin, Places):
+        if spec.allocation.logical_ids and can(plugin, ChecksLogicalIds):
             await plugin.check_ids(spec.instance.properties, spec.allocation.logical_ids)
 
     async def _ask(self, parsed: ParsedSpec, path: str, answer: Awaitable[None]) -> list[Fault]:

@@ -12,7 +12,7 @@ from itertools import count
 from weakref import WeakValueDictionary
 
 from skep.controller.container_inventory import LISTING_S, Found, Listing
-from skep.controller.ownership import Keepers
+from skep.controller.ownership import OwnerProbes
 from skep.model.engine import Container
 from skep.model.errors import NotReadyError, RejectedError, SkepError
 from skep.model.plan import ActionKind
@@ -197,9 +197,9 @@ def _order(found: Found) -> tuple[str, str, str]:
 class Adoptions:
     """Stores adoptions under the leader's term. Writes raise StaleTermError after a change of leader."""
 
-    def __init__(self, store: Store, term: int | None, keepers: Keepers | None = None) -> None:
-        """Without `keepers`, every foreign container is assumed to have a running owner."""
-        self._store, self._term, self.keepers = store, term, keepers
+    def __init__(self, store: Store, term: int | None, owner_probes: OwnerProbes | None = None) -> None:
+        """Without `owner_probes`, every foreign container is assumed to have a running owner."""
+        self._store, self._term, self.owner_probes = store, term, owner_probes
         self._turns: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
 
     async def of(self, key: Key) -> Mapping[str, Adopted]:

@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from skep.controller.drains import Share
+from skep.controller.drains import DrainScope
 from skep.model.state import Desired, Record
 from skep.ports import Actuator
 from skep.store.documents import SpecDocument
 
-ALONE = Share()
+ALONE = DrainScope()
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,10 +30,10 @@ class Resolved:
     cluster: str = ""
     poll_s: float | None = None
     refusal: str = ""
-    share: Share = ALONE
+    share: DrainScope = ALONE
 
 
-class Level(Protocol):
+class Backend(Protocol):
     """Translates the specs of one kind into desired state and actuators."""
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:

@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 
 import structlog
 
-from skep.controller.engines import EngineBook
+from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import REPLACE_TAG, fingerprint, made_of, replace_sha
-from skep.model.engine import ClusterKind, ClusterSight, EngineInfo
+from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, NotReadyError, SkepError
 from skep.model.machine import InstanceDescription, Membership
 from skep.model.spec import GroupSpec, Key, Kind, Spec
@@ -63,11 +63,11 @@ def _nothing(group: str) -> str:
     return ""
 
 
-class ClusterBook:
+class ClusterRegistry:
     """Implements ports.Clusters. `changed` is called with a cluster's name when its document has changed."""
 
     def __init__(
-        self, store: Store, engines: Engines, clock: Clock, changed: Callable[[str], None], static: EngineBook
+        self, store: Store, engines: Engines, clock: Clock, changed: Callable[[str], None], static: StaticClusters
     ) -> None:
         self._store, self._engines, self._clock, self._changed = store, engines, clock, changed
         self._static = static
@@ -285,7 +285,7 @@ def _good(asked: Mapping[asyncio.Task[str], str]) -> str:
     return next((endpoint for task, endpoint in asked.items() if task.done() and not task.result()), "")
 
 
-def _state_of(sight: ClusterSight) -> ClusterState:
+def _state_of(sight: ClusterSnapshot) -> ClusterState:
     """Return the state of a static Swarm. Raises NotReadyError if it is not a Swarm or has not responded yet."""
     if sight.kind is ClusterKind.UNKNOWN:
         errors = "; ".join(e.error for e in sight.engines if e.error)

@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import structlog
 
-from skep.controller.admission import Harm, Validator
+from skep.controller.admission import SafetyCheck, Validator
 from skep.controller.clusters import Place, Topology
-from skep.controller.conflicts import Clashes
-from skep.controller.preview import Consequences, change_of
-from skep.controller.repository import Author, Catalog, Journal, OtherGenerationError, require_generation
+from skep.controller.conflicts import ConflictCheck
+from skep.controller.preview import EffectPredictor, change_of
+from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, WorkloadSpec
@@ -35,7 +35,7 @@ RESOLVED_AGAIN = "image resolved again"
 """Added to the reason of a revision created with `--resolve`."""
 
 
-class Intake:
+class Commands:
     """Carries out users' commands, and calls `wake` for each changed key.
 
     `awaits_apply` tells whether a key's release has failed, or its members differ from a restored backup. Applying the
@@ -46,21 +46,21 @@ class Intake:
 
     def __init__(
         self,
-        catalog: Catalog,
+        catalog: SpecCatalog,
         topology: Topology,
         validator: Validator,
-        journal: Journal,
+        event_log: EventLog,
         clock: Clock,
         uid: Callable[[], str],
         wake: Callable[[Key], None],
         awaits_apply: Callable[[Key], bool],
-        safety: Harm,
-        conflicts: Clashes,
-        consequences: Consequences,
+        safety: SafetyCheck,
+        conflicts: ConflictCheck,
+        predictor: EffectPredictor,
     ) -> None:
         self._catalog, self._topology, self._validator, self._safety = catalog, topology, validator, safety
-        self._journal, self._clock, self._uid, self._wake = journal, clock, uid, wake
-        self._awaits_apply, self._conflicts, self._consequences = awaits_apply, conflicts, consequences
+        self._event_log, self._clock, self._uid, self._wake = event_log, clock, uid, wake
+        self._awaits_apply, self._conflicts, self._predictor = awaits_apply, conflicts, predictor
 
     async def read(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[ParsedSpec, ...]:
         """Parse and validate the files, and check them against existing objects.
@@ -132,7 +132,7 @@ class Intake:
             change = change_of(before, after)
             if change == "unchanged":
                 return ChangeView(str(spec.key), change, after.generation)
-            effects = await self._consequences.of(earlier, spec, adopt=adopt, resolve=resolve)
+            effects = await self._predictor.of(earlier, spec, adopt=adopt, resolve=resolve)
             self._announce(spec.key, change, after)
             other = fields(before.spec, after.spec) if before is not None and change == "configured" else ()
             descriptions = tuple(map(explain_field, other))
@@ -196,7 +196,7 @@ class Intake:
     async def _mark_deleted(self, key: Key, author: Author, again: bool) -> ChangeView:
         before = await self._catalog.require(key)
         after = await self._catalog.mark_removed(key, author, again=again)
-        effects = await self._consequences.of_removal(before)
+        effects = await self._predictor.of_removal(before)
         if before.generation != after.generation:
             self._announce(key, "removed", after)
         return ChangeView(str(key), "removed", after.generation, effects=effects)
@@ -321,7 +321,7 @@ class Intake:
     def _announce(self, key: Key, change: str, document: SpecDocument, author: Author | None = None) -> None:
         """Record an event and wake the worker. The author defaults to that of the newest revision."""
         by = author or document.history[0]
-        self._journal.say(key, change.capitalize(), f"generation {document.generation} {attribution(by.who, by.why)}")
+        self._event_log.say(key, change.capitalize(), f"generation {document.generation} {attribution(by.who, by.why)}")
         why = {"why": by.why} if by.why else {}
         log.info("spec accepted", key=str(key), change=change, generation=document.generation, who=by.who, **why)
         self._wake(key)

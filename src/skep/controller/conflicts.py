@@ -5,20 +5,20 @@ from contextlib import suppress
 from ipaddress import ip_address
 
 from skep.controller.clusters import Topology
-from skep.controller.engines import EngineBook
-from skep.controller.repository import Catalog
+from skep.controller.engines import StaticClusters
+from skep.controller.repository import SpecCatalog
 from skep.model.engine import ClusterKind
 from skep.model.errors import InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import GroupSpec, Key, Spec, WorkloadSpec
-from skep.ports import HoldsAddresses, Neighbours, Plugins, can
+from skep.ports import ChecksGroupConflicts, HoldsAddresses, Plugins, can
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
 
-class Clashes:
+class ConflictCheck:
     """Compares new specs with stored ones. Ignores existing conflicts and objects that are being deleted."""
 
-    def __init__(self, catalog: Catalog, topology: Topology, plugins: Plugins, static: EngineBook) -> None:
+    def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, static: StaticClusters) -> None:
         self._catalog, self._topology, self._plugins, self._static = catalog, topology, plugins, static
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
@@ -102,7 +102,11 @@ class Clashes:
         """Return the conflict that the instance plugin reports, if any."""
         try:
             plugin = self._plugins.instance(one.instance.plugin)
-            return plugin.clash(one.instance.properties, other.instance.properties) if can(plugin, Neighbours) else ""
+            return (
+                plugin.clash(one.instance.properties, other.instance.properties)
+                if can(plugin, ChecksGroupConflicts)
+                else ""
+            )
         except (NotFoundError, InvalidError):
             return ""
 

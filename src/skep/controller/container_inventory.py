@@ -9,8 +9,8 @@ import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.engines import PATIENCE_S, PROBES_MIN, Brake, EngineBook, Silence, judge
-from skep.model.engine import ClusterSight, Container
+from skep.controller.engines import PATIENCE_S, PROBES_MIN, Brake, Silence, StaticClusters, judge
+from skep.model.engine import ClusterSnapshot, Container
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.state import Life
 from skep.planner import container_spec, service_spec
@@ -67,7 +67,7 @@ REMEMBERED_MAX = 2000
 """Maximum containers and requests remembered. Fewer are created during one cache period."""
 
 
-class Hidden:
+class UnlistedContainers:
     """Tracks containers that a classic Swarm's cached list may not show yet (semantics.md 5.4).
 
     age_s: maximum age of the cache; 0 for plain Engines, which have none.
@@ -178,11 +178,11 @@ class Listing:
     partitioned: bool
 
 
-class Listings:
+class ContainerInventory:
     """The in-memory inventory of one workload's containers on one cluster."""
 
     def __init__(
-        self, book: EngineBook, cluster: str, workload: str, labels: Mapping[str, str], hidden: Hidden
+        self, book: StaticClusters, cluster: str, workload: str, labels: Mapping[str, str], hidden: UnlistedContainers
     ) -> None:
         """`labels` distinguish this skep's containers from others with the workload's name."""
         self.cluster, self.hidden = cluster, hidden
@@ -193,7 +193,7 @@ class Listings:
         self._slow: set[str] = set()
         """Engines whose listing took longer than PATIENCE_S."""
 
-    async def take(self, sight: ClusterSight) -> Listing:
+    async def take(self, sight: ClusterSnapshot) -> Listing:
         """List all reachable engines concurrently. Unreachable and late engines keep their last known containers.
 
         A late engine gets no second request meanwhile. If it does respond, it gets a longer timeout from then on, so
@@ -210,7 +210,7 @@ class Listings:
         partitioned = sight.partitioned or away.partitioned
         return Listing(there, silent | away.silent, frozenset(unlisted), lost | away.lost, partitioned)
 
-    def _away(self, sight: ClusterSight) -> Away:
+    def _away(self, sight: ClusterSnapshot) -> Away:
         """Classify a classic Swarm's nodes. Probes the manager again to detect a partition before any is lost."""
         if not self.hidden.is_possible:
             return Away()
@@ -286,7 +286,7 @@ class Listings:
         self.hidden.listed({c.labels.get(container_spec.REQUEST_LABEL, "") for c in listed.values()}, listed)
         self._down.listed({c.node for c in listed.values() if not _is_node_up(c)})
         doubted = [id for id in cache.containers if id not in listed]
-        late = {*self._book.take_befallen(self.cluster, source, listed), *_revived(cache, listed)}
+        late = {*self._book.pop_changed(self.cluster, source, listed), *_revived(cache, listed)}
         late |= self._first_seen(cache, listed)
         doubted += [id for id, c in listed.items() if _is_node_up(c) and (id in late or cache.doubts(c))]
         looks = await asyncio.gather(*(self._inspect(source, cache.containers.get(id) or listed[id]) for id in doubted))

@@ -8,12 +8,12 @@ from typing import TypeVar
 
 from skep.controller.adoption import Adoptions
 from skep.controller.backend import Resolved
-from skep.controller.container_inventory import CLASSIC_AGE_S, LISTING_S, Hidden, Listings
+from skep.controller.container_inventory import CLASSIC_AGE_S, LISTING_S, ContainerInventory, UnlistedContainers
 from skep.controller.containers import ContainerActuator, ContainerWorkload
-from skep.controller.engines import EngineBook
-from skep.controller.image_digests import fixed, fixed_again, image_held, is_another, is_awaited, is_due, settled_image
-from skep.controller.revisions import as_settled, failure_action, is_automatic, settled_spec, standing_still
-from skep.model.engine import ClusterKind, ClusterSight, Image
+from skep.controller.engines import StaticClusters
+from skep.controller.image_digests import has_tag_moved, image_held, is_awaited, is_due, pin, pin_settled, settled_image
+from skep.controller.revisions import apply_pause, as_settled, failure_action, is_automatic, settled_spec
+from skep.model.engine import ClusterKind, ClusterSnapshot, Image
 from skep.model.errors import BugError, SkepError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Desired, Limits, Record
@@ -35,12 +35,12 @@ Measured: 6 % less time for 30 containers.
 """
 
 
-class ContainerLevel:
+class ContainerBackend:
     """Resolves container workloads, and keeps their inventories in memory."""
 
     def __init__(
         self,
-        book: EngineBook,
+        book: StaticClusters,
         adoptions: Adoptions,
         secrets: Secrets,
         controller: str,
@@ -51,9 +51,11 @@ class ContainerLevel:
         """`call_limit`: concurrent calls per engine. `classic_age_s`: maximum age of a classic Swarm's cache."""
         self._book, self._adoptions, self._secrets, self._controller = book, adoptions, secrets, controller
         self._limits, self._call_limit, self._classic_age_s = limits, call_limit, classic_age_s
-        self._listings: dict[Key, Listings] = {}
+        self._listings: dict[Key, ContainerInventory] = {}
 
-    async def resolve(self, document: SpecDocument, record: Record, sight: ClusterSight, refusal: str = "") -> Resolved:
+    async def resolve(
+        self, document: SpecDocument, record: Record, sight: ClusterSnapshot, refusal: str = ""
+    ) -> Resolved:
         """Resolve a workload. `refusal` says why the cluster accepts no new containers, regardless of the spec."""
         asked, document = document, as_settled(document)
         spec = spec_of(document.spec)
@@ -61,7 +63,7 @@ class ContainerLevel:
             raise BugError(f"{document.key} holds no workload")
         unfixed = ""
         if not document.removed:
-            record = fixed_again(asked, record, spec.image) or record
+            record = pin_settled(asked, record, spec.image) or record
             record, unfixed = await self._fixed(asked, spec, record, sight)
         image = record.image if record.image_spec == spec.image else spec.image
         workload = self._workload(document, spec, image, sight, record.platforms)
@@ -73,7 +75,7 @@ class ContainerLevel:
         refusal = refusal or container_spec.refusal(spec, sight.engines) or _nowhere(workload, sight)
         listings = self._listings_of(document, record, sight)
         actuator = ContainerActuator(workload, self._book, listings, self._adoptions)
-        desired = standing_still(
+        desired = apply_pause(
             self._desired(document, workload, as_made, sight), asked, document, waits=is_awaited(asked, record)
         )
         if document.removed:
@@ -88,21 +90,21 @@ class ContainerLevel:
         self._listings.pop(key, None)
         await self._adoptions.forget(key)
 
-    def _listings_of(self, document: SpecDocument, record: Record, sight: ClusterSight) -> Listings:
+    def _listings_of(self, document: SpecDocument, record: Record, sight: ClusterSnapshot) -> ContainerInventory:
         """Return the workload's inventory. The dry run of a new workload gets a temporary one."""
         known = self._listings.get(document.key)
         if known is not None and known.cluster == sight.name:
             return known
         labels = {service_spec.CONTROLLER_LABEL: self._controller, service_spec.WORKLOAD_LABEL: document.key.name}
         age_s = self._classic_age_s if sight.kind is ClusterKind.CLASSIC else 0.0
-        hidden = Hidden(age_s, self._book.now_s, unknown_before=bool(record.made_on))
-        made = Listings(self._book, sight.name, document.key.name, labels, hidden)
+        hidden = UnlistedContainers(age_s, self._book.now_s, unknown_before=bool(record.made_on))
+        made = ContainerInventory(self._book, sight.name, document.key.name, labels, hidden)
         if document.uid:
             self._listings[document.key] = made
         return made
 
     def _workload(
-        self, document: SpecDocument, spec: WorkloadSpec, image: str, sight: ClusterSight, platforms: Collection[str]
+        self, document: SpecDocument, spec: WorkloadSpec, image: str, sight: ClusterSnapshot, platforms: Collection[str]
     ) -> ContainerWorkload:
         return ContainerWorkload(
             spec=spec,
@@ -116,7 +118,7 @@ class ContainerLevel:
         )
 
     def _settled(
-        self, document: SpecDocument, record: Record, workload: ContainerWorkload, sight: ClusterSight
+        self, document: SpecDocument, record: Record, workload: ContainerWorkload, sight: ClusterSnapshot
     ) -> WorkloadSpec | None:
         """Return the settled template, if it can supply replacements during a rollout.
 
@@ -132,13 +134,13 @@ class ContainerLevel:
         if crowded or not places.issuperset(workload.sources) or container_spec.refusal(spec, sight.engines):
             return None
         image = settled_image(record)
-        if is_another(record) and image == spec.image:
+        if has_tag_moved(record) and image == spec.image:
             # The tag has moved, and the old image is unknown.
             return None
         return None if container_spec.render(spec, image, self._controller) == workload.rendered else spec
 
     def _desired(
-        self, document: SpecDocument, workload: ContainerWorkload, settled: str, sight: ClusterSight
+        self, document: SpecDocument, workload: ContainerWorkload, settled: str, sight: ClusterSnapshot
     ) -> Desired:
         """Build the desired state. `settled` is the settled template's fingerprint, or "" if that is not used."""
         spec, one_each = workload.spec, container_spec.takes_one_each(workload.spec)
@@ -147,7 +149,7 @@ class ContainerLevel:
         # A global workload wants at least one replica, since 0 of 0 would count as ready.
         wanted = max(1, len(there)) if spec.mode == "global" else spec.count
         size = 0 if document.removed else wanted
-        surge, unavailable = container_spec.room_to_roll(size, len(there), one_each, service_spec.updating_of(spec))
+        surge, unavailable = container_spec.rollout_limits(size, len(there), one_each, service_spec.updating_of(spec))
         # Hash the refusal too, so that no existing container matches an unsupported spec.
         refused = container_spec.refusal(spec, sight.engines)
         fingerprint = self._fingerprint(spec, str(workload.rendered["Image"]), refused)
@@ -189,7 +191,7 @@ class ContainerLevel:
         return service_spec.fingerprint({**asked, "Refused": refused} if refused else asked, self._secrets.keyed_hash)
 
     async def _fixed(
-        self, asked: SpecDocument, spec: WorkloadSpec, record: Record, sight: ClusterSight
+        self, asked: SpecDocument, spec: WorkloadSpec, record: Record, sight: ClusterSnapshot
     ) -> tuple[Record, str]:
         """Pin the image once per revision. Returns the record, and an error if no engine responds (W40).
 
@@ -208,11 +210,11 @@ class ContainerLevel:
             if not told:
                 return record, error
             image = next((t for t in told.values() if t is not None), "")
-        done = fixed(asked, record, spec.image, image, images)
+        done = pin(asked, record, spec.image, image, images)
         return await self._made_for(sight, held, record, done), ""
 
     async def _made_for(
-        self, sight: ClusterSight, held: Mapping[str, Image | None], before: Record, record: Record
+        self, sight: ClusterSnapshot, held: Mapping[str, Image | None], before: Record, record: Record
     ) -> Record:
         """Record the platforms of a newly pinned image. A locally built image may differ on each engine."""
         if before.image == record.image or sight.kind is ClusterKind.CLASSIC:
@@ -224,7 +226,7 @@ class ContainerLevel:
 
     async def _ask_all(
         self,
-        sight: ClusterSight,
+        sight: ClusterSnapshot,
         sources: Collection[str],
         ask: Callable[[Engine], Awaitable[T]],
         patience_s: float | None,
@@ -250,7 +252,7 @@ def _least_ready_s(document: SpecDocument, spec: WorkloadSpec) -> float | None:
     return PROVEN_S if asked_s is None and is_automatic(document) else asked_s
 
 
-def _nowhere(workload: ContainerWorkload, sight: ClusterSight) -> str:
+def _nowhere(workload: ContainerWorkload, sight: ClusterSnapshot) -> str:
     """Report constraints that no engine satisfies, once all engines have responded."""
     if workload.sources or not all(e.heard for e in sight.engines):
         return ""

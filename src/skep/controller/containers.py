@@ -7,11 +7,11 @@ from dataclasses import dataclass, field, replace
 import structlog
 
 from skep.controller.adoption import Adopter, Adoptions, Choice, left_alone, place_of
-from skep.controller.container_inventory import Found, Listing, Listings
-from skep.controller.engines import EngineBook
-from skep.controller.ownership import Question, keeper_of, kept_name
+from skep.controller.container_inventory import ContainerInventory, Found, Listing
+from skep.controller.engines import StaticClusters
+from skep.controller.ownership import OwnerProbe, keeper_of, kept_name
 from skep.model import placeholders
-from skep.model.engine import ClusterKind, ClusterSight, Container
+from skep.model.engine import ClusterKind, ClusterSnapshot, Container
 from skep.model.errors import (
     BugError,
     ConflictError,
@@ -26,8 +26,8 @@ from skep.model.plan import ActionKind
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Observed, Phase
 from skep.planner import container_spec, service_spec
-from skep.planner.container_spec import image_asked_for, is_like
-from skep.ports import Advance, Engine, Reveals, can
+from skep.planner.container_spec import image_asked_for, matches_body
+from skep.ports import Advance, Engine, InspectsContainers, can
 
 log = structlog.get_logger()
 
@@ -79,7 +79,9 @@ class ContainerActuator:
     with the workload's name but another UID. Foreign and unowned containers are touched only to adopt them.
     """
 
-    def __init__(self, workload: ContainerWorkload, book: EngineBook, listings: Listings, adoptions: Adoptions) -> None:
+    def __init__(
+        self, workload: ContainerWorkload, book: StaticClusters, listings: ContainerInventory, adoptions: Adoptions
+    ) -> None:
         self.workload = self._workload = workload
         self._book, self._listings, self._adoptions = book, listings, adoptions
         self.found: tuple[Found, ...] = ()
@@ -98,7 +100,7 @@ class ContainerActuator:
         seen, known = (self.found, self.foreign, self._vanished), (other.found, other.foreign, other._vanished)
         return seen == known and self._workload == other._workload
 
-    def sight(self) -> ClusterSight:
+    def sight(self) -> ClusterSnapshot:
         """Return the cached state of the engines."""
         return self._book.known(self._workload.cluster)
 
@@ -147,7 +149,7 @@ class ContainerActuator:
 
         The content decides whether a container is current, since the key of its fingerprint is lost.
         """
-        is_asked = self._adoptions.keepers is not None and self._workload.kind is not ClusterKind.CLASSIC
+        is_asked = self._adoptions.owner_probes is not None and self._workload.kind is not ClusterKind.CLASSIC
         if not is_asked or desired.removed:
             return []
         places = {(marks.uid, f.source) for f, marks in others if not f.stale and marks.uid != self._workload.uid}
@@ -171,9 +173,9 @@ class ContainerActuator:
 
     async def _is_kept(self, desired: Desired, uid: str, source: str) -> bool:
         """Whether a running skep owns the UID. Assumes so if the engine is unreachable."""
-        assert self._adoptions.keepers is not None
+        assert self._adoptions.owner_probes is not None
         try:
-            return await self._adoptions.keepers.is_kept(Question(uid, desired.generation), self._engine(source))
+            return await self._adoptions.owner_probes.is_kept(OwnerProbe(uid, desired.generation), self._engine(source))
         except SkepError:
             return True
 
@@ -183,7 +185,7 @@ class ContainerActuator:
         name = str(workload.rendered["Image"])
         try:
             image = await engine.image(name)
-            made = await engine.container_origin(found.container.id) if can(engine, Reveals) else None
+            made = await engine.container_origin(found.container.id) if can(engine, InspectsContainers) else None
         except SkepError:
             return ""
         if made is None:
@@ -195,7 +197,7 @@ class ContainerActuator:
         rendered = container_spec.render(workload.spec, name, labels[service_spec.CONTROLLER_LABEL], written)
         if written > service_spec.FIRST_FORMAT:
             rendered = await self._placed(engine, rendered, labels.get(container_spec.SLOT_LABEL, ""))
-        return desired.fingerprint if is_like(rendered, made.container, made.image) else ""
+        return desired.fingerprint if matches_body(rendered, made.container, made.image) else ""
 
     def _adopter(self) -> Adopter:
         workload = self._workload
@@ -385,7 +387,7 @@ class ContainerActuator:
         if member.id in self._orphan_ids:
             engine = self._engine(member.source)
             there = await engine.container(member.id)
-            if there is not None and can(engine, Reveals):
+            if there is not None and can(engine, InspectsContainers):
                 await engine.rename_container(member.id, kept_name(there.name, uid))
         else:
             await self._adopter().check(member.source, member.id)

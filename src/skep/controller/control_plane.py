@@ -13,29 +13,29 @@ import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.admission import Destinations, Harm, Validator
+from skep.controller.admission import ClusterKinds, SafetyCheck, Validator
 from skep.controller.adoption import Adoptions
-from skep.controller.backend import Level
-from skep.controller.clusters import ClusterBook, Topology
-from skep.controller.commands import Intake
-from skep.controller.conflicts import Clashes
+from skep.controller.backend import Backend
+from skep.controller.clusters import ClusterRegistry, Topology
+from skep.controller.commands import Commands
+from skep.controller.conflicts import ConflictCheck
 from skep.controller.container_inventory import CLASSIC_AGE_S
-from skep.controller.container_workloads import ContainerLevel
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub, Watch
-from skep.controller.group_readiness import Groups, Standing
-from skep.controller.machine_groups import Machines
-from skep.controller.ownership import Keepers
-from skep.controller.preview import Consequences, Preview
+from skep.controller.container_workloads import ContainerBackend
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import EventWatch, Wakeups
+from skep.controller.group_readiness import GroupReadiness, KeyState
+from skep.controller.machine_groups import GroupBackend
+from skep.controller.ownership import OwnerProbes
+from skep.controller.preview import EffectPredictor, Preview
 from skep.controller.quorum_recovery import Recovery
-from skep.controller.reconciler import Actions, Reconciler, Seen
+from skep.controller.reconciler import Actions, LastReconcile, Reconciler
 from skep.controller.replica_views import Now
-from skep.controller.repository import Catalog, Journal, Records
-from skep.controller.revisions import attribution, complete_ones, history_view, shown_spec
-from skep.controller.services import MarkOfLogin, SwarmWorkloads, no_logins
-from skep.controller.views import Board, after_losses, described, formed_view, key_view, static_view
-from skep.controller.worker import Controller
-from skep.controller.workloads import Workloads
+from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
+from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
+from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
+from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
+from skep.controller.worker import WorkerPool
+from skep.controller.workloads import WorkloadBackend
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.plan import NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
@@ -84,7 +84,7 @@ class Options:
 
 
 @dataclass(frozen=True, slots=True)
-class World:
+class Dependencies:
     """The external dependencies of the control plane.
 
     watched: instance plugins whose event streams wake groups.
@@ -100,40 +100,42 @@ class World:
     watched: Mapping[str, InstancePlugin]
     secrets: Secrets
     engines: Engines
-    static: EngineBook
-    clusters: ClusterBook
-    hub: Hub
+    static: StaticClusters
+    clusters: ClusterRegistry
+    wakeups: Wakeups
     mark_of_login: MarkOfLogin = no_logins
 
 
-class Core:
+class ControlPlane:
     """One skep controller. `run` reconciles; the other public methods serve requests."""
 
-    def __init__(self, world: World, options: Options) -> None:
+    def __init__(self, world: Dependencies, options: Options) -> None:
         self._world, self._options = world, options
         self._topology = Topology(world.plugins, world.clusters.standing, self._made_in)
-        self._catalog = Catalog(world.store, options.history)
-        self._journal = Journal(world.store, world.clock, options.events_kept)
-        self._safety = Harm(self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record)
-        self._effects = Consequences(self._topology, self._seen, self._record)
-        self._commands = Intake(
+        self._catalog = SpecCatalog(world.store, options.history)
+        self._event_log = EventLog(world.store, world.clock, options.events_kept)
+        self._safety = SafetyCheck(
+            self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record
+        )
+        self._effects = EffectPredictor(self._topology, self._seen, self._record)
+        self._commands = Commands(
             self._catalog,
             self._topology,
-            Validator(world.plugins, Destinations(self._catalog, self._topology, world.static)),
-            self._journal,
+            Validator(world.plugins, ClusterKinds(self._catalog, self._topology, world.static)),
+            self._event_log,
             world.clock,
             lambda: f"{world.rng.getrandbits(64):016x}",
-            world.hub.wake,
+            world.wakeups.wake,
             self._awaits_apply,
             self._safety,
-            Clashes(self._catalog, self._topology, world.plugins, world.static),
+            ConflictCheck(self._catalog, self._topology, world.plugins, world.static),
             self._effects,
         )
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
-        self._owner_probes = Keepers(world.clock, options.controller, self._managed_uids)
+        self._owner_probes = OwnerProbes(world.clock, options.controller, self._managed_uids)
         self._reconcilers: dict[Kind, Reconciler] = {}
-        self._records: Records | None = None
-        self._view_cache = Board(self._view_for_cache)
+        self._records: RecordRepository | None = None
+        self._view_cache = ViewCache(self._view_for_cache)
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
@@ -145,8 +147,8 @@ class Core:
         await self._check_cluster_names()
         term = await self._world.store.acquire(holder)
         await self._world.clusters.begin(term)
-        await self._journal.load()
-        records = Records(self._world.store, self._world.clock, term, self._view_cache.changed)
+        await self._event_log.load()
+        records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
         await records.recall({d.key for d in await self._catalog.list()})
         self._records = records
         try:
@@ -155,7 +157,7 @@ class Core:
                 self.ready.set()
         finally:
             self.ready.clear()
-            self._world.hub.detach()
+            self._world.wakeups.detach()
 
     async def _check_cluster_names(self) -> None:
         both = sorted((await self._formed_clusters()) & set(self._world.static.names()))
@@ -176,28 +178,30 @@ class Core:
     def _made_in(self, key: Key) -> str:
         return self._require_records().made_in(key)
 
-    def _start_workers(self, group: asyncio.TaskGroup, records: Records) -> None:
+    def _start_workers(self, group: asyncio.TaskGroup, records: RecordRepository) -> None:
         """Start a reconciler and its workers for each kind, and the event streams that wake them."""
         world, options = self._world, self._options
-        actions = Actions(group, world.clock, world.hub.wake)
+        actions = Actions(group, world.clock, world.wakeups.wake)
         controllers = {}
         for kind, backend in self._backends(records.term).items():
             self._reconcilers[kind] = reconciler = Reconciler(
-                backend, self._catalog, records, self._journal, actions, world.clock, world.rng
+                backend, self._catalog, records, self._event_log, actions, world.clock, world.rng
             )
-            controllers[kind] = Controller(
+            controllers[kind] = WorkerPool(
                 kind, reconciler, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache
             )
-        world.hub.attach(lambda key: controllers[key.kind].wake(key), self._keys_on)
-        watch = Watch(world.hub, world.clusters, world.static, world.clock, options.controller, self._owner_probes.hear)
+        world.wakeups.attach(lambda key: controllers[key.kind].wake(key), self._keys_on)
+        watch = EventWatch(
+            world.wakeups, world.clusters, world.static, world.clock, options.controller, self._owner_probes.hear
+        )
         for kind, controller in controllers.items():
             group.create_task(controller.run(), name=f"controller {kind}")
         group.create_task(watch.run(world.watched, controllers[Kind.GROUP].wake_all), name="watch")
 
-    def _backends(self, term: int) -> dict[Kind, Level]:
+    def _backends(self, term: int) -> dict[Kind, Backend]:
         world, options = self._world, self._options
         return {
-            Kind.GROUP: Machines(
+            Kind.GROUP: GroupBackend(
                 self._topology,
                 world.plugins,
                 world.clusters,
@@ -211,11 +215,11 @@ class Core:
             Kind.WORKLOAD: self._workload_backend(term),
         }
 
-    def _workload_backend(self, term: int) -> Level:
+    def _workload_backend(self, term: int) -> Backend:
         world, options = self._world, self._options
         name, limits = options.controller, options.limits
-        groups = Groups(self._topology, self.standing, world.clock)
-        services = SwarmWorkloads(
+        groups = GroupReadiness(self._topology, self.standing, world.clock)
+        services = ServiceBackend(
             self._topology,
             world.clusters,
             world.secrets,
@@ -227,7 +231,7 @@ class Core:
             world.mark_of_login,
             self._owner_probes,
         )
-        containers = ContainerLevel(
+        containers = ContainerBackend(
             world.static,
             Adoptions(world.store, term, self._owner_probes),
             world.secrets,
@@ -236,7 +240,7 @@ class Core:
             options.call_limit,
             options.classic_age_s,
         )
-        return Workloads(self._topology, world.static, services, containers)
+        return WorkloadBackend(self._topology, world.static, services, containers)
 
     def _keys_on(self, cluster: str) -> tuple[Key, ...]:
         return tuple(key for reconciler in self._reconcilers.values() for key in reconciler.keys_on(cluster))
@@ -304,13 +308,13 @@ class Core:
             return
         has_failed = any(failure.count for failure in (await self._record(spec.key)).ledger.failures)
         await self._commands.take(spec, who, again=has_failed)
-        await self._journal.flush()
+        await self._event_log.flush()
 
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         change = await self._commands.free(key, who, why, if_generation)
         if self._records is not None:
             await self._records.let_go(key)
-        await self._journal.flush()
+        await self._event_log.flush()
         return change
 
     async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
@@ -324,17 +328,17 @@ class Core:
     async def rollback(
         self, key: Key, to: int | None, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
-        complete = complete_ones(await self._record(key))
+        complete = complete_generations(await self._record(key))
         return await self._commands.rollback(key, to, who, why, if_generation, complete)
 
     async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
         change = await self._commands.pause(key, await self._record(key), who, why)
-        await self._journal.flush()
+        await self._event_log.flush()
         return change
 
     async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
         change = await self._commands.resume(key, who, why)
-        await self._journal.flush()
+        await self._event_log.flush()
         return change
 
     # --- Queries
@@ -345,9 +349,9 @@ class Core:
     async def documents(self, kind: Kind) -> tuple[SpecDocument, ...]:
         return await self._catalog.list(kind)
 
-    async def standing(self, key: Key) -> Standing:
+    async def standing(self, key: Key) -> KeyState:
         reconciler = self._reconciler(key.kind)
-        return Standing(reconciler.seen(key), await self._record(key), reconciler.trouble(key))
+        return KeyState(reconciler.seen(key), await self._record(key), reconciler.trouble(key))
 
     def _reconciler(self, kind: Kind) -> Reconciler:
         """Return the reconciler of a kind. Raises UnavailableError during startup."""
@@ -386,7 +390,7 @@ class Core:
         view = after_losses(await self._key_view(document), self._reconciler(Kind.GROUP).recent_losses())
         return await described(view, seen, record, self._now())
 
-    def _seen(self, key: Key) -> Seen | None:
+    def _seen(self, key: Key) -> LastReconcile | None:
         """Return the result of the last reconcile, or None before the first."""
         return self._reconcilers[key.kind].seen(key) if key.kind in self._reconcilers else None
 
@@ -403,7 +407,7 @@ class Core:
     async def _record(self, key: Key) -> Record:
         return await self._require_records().glance(key)
 
-    def _require_records(self) -> Records:
+    def _require_records(self) -> RecordRepository:
         """Return the record store. Raises UnavailableError during startup."""
         if self._records is None:
             raise UnavailableError("skep is starting; try again in a moment")
@@ -414,7 +418,7 @@ class Core:
         clock = self._world.clock
         old = [key for key in keys if self._age_s(key) > FRESH_S]
         for key in old:
-            self._world.hub.wake(key)
+            self._world.wakeups.wake(key)
         asked_s = clock.monotonic_s()
         while old and clock.monotonic_s() - asked_s < FRESH_S:
             await clock.sleep(0.01)
@@ -435,7 +439,7 @@ class Core:
         """Return the events after `since`, optionally of one key. Waits up to `wait_s` for the first."""
         clock = self._world.clock
         deadline_s = clock.monotonic_s() + wait_s
-        while not (found := self._journal.since(since, key)) and clock.monotonic_s() < deadline_s:
+        while not (found := self._event_log.since(since, key)) and clock.monotonic_s() < deadline_s:
             await clock.sleep(0.1)
         return found
 
@@ -453,11 +457,11 @@ class Core:
         places = self._topology.places(await self._catalog.list(Kind.GROUP))
         group = next((str(p.key) for p in places if p.cluster == cluster and p.role is Role.MANAGER), "")
         if confirmed:
-            await recovery.go_on_from(cluster, survivor)
+            await recovery.recover_from(cluster, survivor)
             message = f"cluster {cluster} was recovered from manager {survivor.name} {attribution(who, why)}"
-            self._journal.say(group or f"cluster/{cluster}", "Recovered", message)
-            await self._journal.flush()
-            self._world.hub.cluster_changed(cluster)
+            self._event_log.say(group or f"cluster/{cluster}", "Recovered", message)
+            await self._event_log.flush()
+            self._world.wakeups.cluster_changed(cluster)
         return RecoveryView(cluster, survivor.name, survivor.managers, group, confirmed)
 
     async def _cluster_view(self, name: str) -> ClusterView:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass
 
-from skep.controller.repository import Records
+from skep.controller.repository import RecordRepository
 from skep.model.plan import ActionKind
 from skep.model.spec import Key
 from skep.model.state import Desired, Entry, Ledger, Life, Member, Observed
@@ -19,7 +19,7 @@ AFTER_DRAIN_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
-class Share:
+class DrainScope:
     """A group's Swarm, if any. `beside`: the other groups in it. `drain_wait_s`: the drain timeout."""
 
     cluster: str = ""
@@ -34,15 +34,15 @@ Look = Callable[[Key], tuple[Desired, Observed] | None]
 class Drains:
     """Serialises planning among the groups of a Swarm, so that no two start a drain at once."""
 
-    def __init__(self, records: Records, look: Look, clock: Clock) -> None:
+    def __init__(self, records: RecordRepository, look: Look, clock: Clock) -> None:
         self._records, self._look, self._clock = records, look, clock
         self._turns: dict[str, asyncio.Lock] = {}
 
-    def turn(self, share: Share) -> AbstractAsyncContextManager[None]:
+    def turn(self, share: DrainScope) -> AbstractAsyncContextManager[None]:
         """Return the lock to hold from planning until the plan is stored."""
         return self._turns.setdefault(share.cluster, asyncio.Lock()) if share.cluster else nullcontext()
 
-    async def hold(self, share: Share) -> str:
+    async def hold(self, share: DrainScope) -> str:
         """Return why the group must not drain a machine now, or "" if it may."""
         away = [str(key) for key in share.beside if await self._is_away(key, share.drain_wait_s)]
         return (

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 
 import structlog
 
-from skep.model.engine import ClusterKind, ClusterSight, EngineInfo, EngineState, StaticCluster
+from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import NotFoundError, SkepError
 from skep.ports import Clock, Engine, Engines
 
@@ -136,10 +136,10 @@ class _Cluster:
     endpoints: dict[str, _Endpoint]
     partitioned: bool = False
     brake: Brake = field(default_factory=Brake)
-    shown: ClusterSight | None = field(default=None)
+    shown: ClusterSnapshot | None = field(default=None)
 
 
-class EngineBook:
+class StaticClusters:
     """The engines of all static clusters. Calls `changed` with a cluster's name when its state changes.
 
     Unknown names and sources raise NotFoundError.
@@ -158,7 +158,7 @@ class EngineBook:
     def has(self, name: str) -> bool:
         return name in self._clusters
 
-    async def sight(self, name: str) -> ClusterSight:
+    async def sight(self, name: str) -> ClusterSnapshot:
         """Probe the engines that are due, concurrently, and return the cluster's state.
 
         Concurrent callers share a probe. Results later than PATIENCE_S are reported through `changed`.
@@ -169,7 +169,7 @@ class EngineBook:
             await asyncio.wait(awaited, timeout=PATIENCE_S)
         return self.known(name)
 
-    def known(self, name: str) -> ClusterSight:
+    def known(self, name: str) -> ClusterSnapshot:
         """Return the cluster's state without probing."""
         cluster = self._cluster(name)
         self._judge(cluster)
@@ -192,20 +192,20 @@ class EngineBook:
         endpoint = self._endpoint(name, source)
         endpoint.due_s = min(endpoint.due_s, endpoint.asked_s + PROBE_S)
 
-    def befell(self, name: str, source: str, container: str) -> None:
+    def mark_changed(self, name: str, source: str, container: str) -> None:
         """Record a container event that listings may not reflect yet."""
         _remember(self._endpoint(name, source).befallen, container)
 
     def destroyed(self, name: str, source: str, container: str) -> None:
         """Record a destroy event. Listings may still show the container."""
-        self.befell(name, source, container)
+        self.mark_changed(name, source, container)
         _remember(self._endpoint(name, source).destroyed, container)
 
     def is_destroyed(self, name: str, source: str, container: str) -> bool:
         """Whether a recent event reported the container as destroyed."""
         return container in self._endpoint(name, source).destroyed
 
-    def take_befallen(self, name: str, source: str, among: Collection[str]) -> list[str]:
+    def pop_changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
         """Return and clear the containers in `among` that had events. The caller inspects each."""
         befallen = self._endpoint(name, source).befallen
         taken = [container for container in befallen if container in among]
@@ -371,9 +371,9 @@ def kind_of(info: EngineInfo) -> ClusterKind:
     return ClusterKind.SWARM if is_manager or info.swarm_state == "locked" else ClusterKind.WORKER
 
 
-def _sight(cluster: _Cluster) -> ClusterSight:
+def _sight(cluster: _Cluster) -> ClusterSnapshot:
     states = tuple(e.state for e in cluster.endpoints.values())
-    return ClusterSight(cluster.name, _kind_of_all(states), states, cluster.partitioned)
+    return ClusterSnapshot(cluster.name, _kind_of_all(states), states, cluster.partitioned)
 
 
 def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:

@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 import structlog
 
-from skep.controller.clusters import ClusterBook
-from skep.controller.engines import EngineBook
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.engines import StaticClusters
 from skep.model.engine import ClusterKind, EngineEvent
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.spec import Key, Kind
@@ -24,7 +24,7 @@ log = structlog.get_logger()
 # --- Wake-ups
 
 
-class Hub:
+class Wakeups:
     """Forwards wake-ups to the controllers. Ignores them while none is running: a start wakes every key anyway.
 
     `changed` is set when any cluster changes. A waiter must clear it before reading the clusters.
@@ -100,20 +100,20 @@ class Stream:
     source: str = ""
 
 
-class Watch:
+class EventWatch:
     """Runs one task per event stream. The set of streams is updated only when the hub reports a cluster change."""
 
     def __init__(
         self,
-        hub: Hub,
-        clusters: ClusterBook,
-        engines: EngineBook,
+        wakeups: Wakeups,
+        clusters: ClusterRegistry,
+        engines: StaticClusters,
         clock: Clock,
         controller: str,
         hear: Hear = _ignore_probe,
     ) -> None:
         self._hear = hear
-        self._hub, self._clusters, self._engines, self._clock = hub, clusters, engines, clock
+        self._wakeups, self._clusters, self._engines, self._clock = wakeups, clusters, engines, clock
         self._controller = controller
 
     async def run(self, plugins: Mapping[str, InstancePlugin], wake_all: Callable[[], None]) -> None:
@@ -123,14 +123,14 @@ class Watch:
                     group.create_task(self._machines(plugin, wake_all), name=f"watch {name}")
             streams: dict[Stream, asyncio.Task[None]] = {}
             while True:
-                self._hub.changed.clear()
+                self._wakeups.changed.clear()
                 wanted = await self._wanted()
                 for stream in wanted - streams.keys():
                     name = f"watch {stream.cluster} {stream.source}"
                     streams[stream] = group.create_task(self._follow(stream), name=name)
                 for stream in streams.keys() - wanted:
                     streams.pop(stream).cancel()
-                await self._hub.changed.wait()
+                await self._wakeups.changed.wait()
 
     async def _wanted(self) -> set[Stream]:
         """Return the streams to follow. An unreachable engine gets a new stream, and a reconcile, when it returns."""
@@ -153,7 +153,7 @@ class Watch:
         async def follow() -> None:
             async for name in plugin.changes():
                 if name:
-                    self._hub.wake(Key(Kind.GROUP, name))
+                    self._wakeups.wake(Key(Kind.GROUP, name))
                 else:
                     wake_all()
 
@@ -167,9 +167,9 @@ class Watch:
                 if event.type == "network":
                     await self._heard(event, engine)
                 elif event.type == "service":
-                    self._hub.wake(Key(Kind.WORKLOAD, event.attributes.get("name", "")))
+                    self._wakeups.wake(Key(Kind.WORKLOAD, event.attributes.get("name", "")))
                 else:
-                    self._hub.wake_cluster(cluster)
+                    self._wakeups.wake_cluster(cluster)
         except UnavailableError:
             self._clusters.doubt(cluster)
             raise
@@ -184,18 +184,18 @@ class Watch:
                 if event.action == "subscribed":
                     opened = True
                     self._engines.heard(stream.cluster, stream.source)
-                    self._hub.wake_cluster(stream.cluster)
+                    self._wakeups.wake_cluster(stream.cluster)
                 elif event.type == "network":
                     await self._heard(event, engine)
                 elif self._matters(event):
                     self._note(stream, event)
-                    self._hub.wake(Key(Kind.WORKLOAD, event.attributes[STATE_LABEL]))
+                    self._wakeups.wake(Key(Kind.WORKLOAD, event.attributes[STATE_LABEL]))
         except UnavailableError as error:
             if opened:
                 self._engines.doubt(stream.cluster, stream.source, str(error))
             else:
                 self._engines.suspect(stream.cluster, stream.source)
-            self._hub.wake_cluster(stream.cluster)
+            self._wakeups.wake_cluster(stream.cluster)
             raise
 
     async def _heard(self, event: EngineEvent, engine: Engine) -> None:
@@ -206,7 +206,7 @@ class Watch:
 
     def _note(self, stream: Stream, event: EngineEvent) -> None:
         if event.action in LISTED_LATE:
-            self._engines.befell(stream.cluster, stream.source, event.id)
+            self._engines.mark_changed(stream.cluster, stream.source, event.id)
         elif event.action == "destroy":
             self._engines.destroyed(stream.cluster, stream.source, event.id)
 

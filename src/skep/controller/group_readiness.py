@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from skep.controller.clusters import Topology
-from skep.controller.image_digests import is_another
-from skep.controller.reconciler import Seen
+from skep.controller.image_digests import has_tag_moved
+from skep.controller.reconciler import LastReconcile
 from skep.controller.revisions import revision_at, sized_like
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
@@ -31,32 +31,32 @@ _FOR_PEOPLE = frozenset({NoteKind.ROLL_REFUSED, NoteKind.PAUSED})
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class KeyState:
     """A key's last observation, its record, and the error of its last reconcile."""
 
-    seen: Seen | None
+    seen: LastReconcile | None
     record: Record
     trouble: str
 
 
-class Surroundings(Protocol):
+class Readiness(Protocol):
     """The reasons for a service to wait for its cluster's groups."""
 
-    async def image_to_come(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
+    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
         """Describe the groups that are still loading this image, or return ""."""
 
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
         """Describe the groups that are draining machines or changing them for a new spec, or return ""."""
 
 
-class Groups:
-    """Implements Surroundings. Each check calls `standing` for the groups of the cluster."""
+class GroupReadiness:
+    """Implements Readiness. Each check calls `standing` for the groups of the cluster."""
 
-    def __init__(self, topology: Topology, standing: Callable[[Key], Awaitable[Standing]], clock: Clock) -> None:
+    def __init__(self, topology: Topology, standing: Callable[[Key], Awaitable[KeyState]], clock: Clock) -> None:
         self._topology, self._standing, self._clock = topology, standing, clock
         self._idle: dict[Key, tuple[int, float]] = {}
 
-    async def image_to_come(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
+    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
         late = [str(d.key) for d in self._on(cluster, world) if not d.removed and await self._lacks(d, image)]
         return f"image {image} is not yet loaded on all machines of {', '.join(late)}" if late else ""
 
@@ -99,7 +99,7 @@ class Groups:
         return now_s - since_s
 
 
-def _seen_of(document: SpecDocument, standing: Standing) -> Seen | None:
+def _seen_of(document: SpecDocument, standing: KeyState) -> LastReconcile | None:
     """Return the last observation, if it is of the newest generation."""
     seen = standing.seen
     return seen if seen is not None and seen.desired.generation == document.generation else None
@@ -109,7 +109,7 @@ def is_newer(document: SpecDocument, record: Record) -> bool:
     """Whether the template differs from the settled one. False for a new workload and after a rollback."""
     if document.removed or not record.settled:
         return False
-    if record.settled == document.generation or is_another(record):
-        return is_another(record)
+    if record.settled == document.generation or has_tag_moved(record):
+        return has_tag_moved(record)
     before = revision_at(document.history, record.settled)
     return before is None or to_json(sized_like(spec_of(before.spec), spec_of(document.spec))) != document.spec

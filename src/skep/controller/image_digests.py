@@ -25,7 +25,7 @@ def is_due(document: SpecDocument, record: Record, image: str) -> bool:
     return record.image_spec != image or (document.paused is None and is_awaited(document, record))
 
 
-def fixed(document: SpecDocument, record: Record, image: str, told: str | None, held: Sequence[Image]) -> Record:
+def pin(document: SpecDocument, record: Record, image: str, told: str | None, held: Sequence[Image]) -> Record:
     """Return the record with the tag `image` pinned.
 
     `told` is the digest reference from a registry or the engines. Without one, containers use the tag itself. When
@@ -44,13 +44,13 @@ def fixed(document: SpecDocument, record: Record, image: str, told: str | None, 
     return replace(done, image=name, image_id="") if "@" in name else replace(done, image=id, image_id=id)
 
 
-async def fixed_on_swarm(document: SpecDocument, record: Record, image: str, manager: Engine | None) -> Record:
+async def pin_on_swarm(document: SpecDocument, record: Record, image: str, manager: Engine | None) -> Record:
     """Pin the image through a manager, if one is reachable. It checks the registry and its local images.
 
     While paused, the image stays that of the update that the Swarm is finishing (W49).
     """
     if document.paused is None or is_automatic(document) or record.image_spec != image:
-        record = fixed_again(document, record, image) or record
+        record = pin_settled(document, record, image) or record
     if manager is None or not is_due(document, record, image):
         return record
     held = await manager.image(image)
@@ -60,7 +60,7 @@ async def fixed_on_swarm(document: SpecDocument, record: Record, image: str, man
             told = await manager.resolve_digest(image)
     except TimeoutError:
         told = None
-    done = fixed(document, record, image, told, [held] if held else [])
+    done = pin(document, record, image, told, [held] if held else [])
     if done.image == record.image:
         return done
     # Do not wait again for a registry that did not respond.
@@ -81,7 +81,7 @@ def goes_back(document: SpecDocument) -> bool:
     return document.paused is not None or is_automatic(document)
 
 
-def fixed_again(document: SpecDocument, record: Record, image: str) -> Record | None:
+def pin_settled(document: SpecDocument, record: Record, image: str) -> Record | None:
     """Return the record with the settled image pinned again, or None if the workload does not return to it.
 
     If the tag was resolved for the paused template, it is resolved again on resume.
@@ -102,11 +102,11 @@ def fixed_again(document: SpecDocument, record: Record, image: str) -> Record | 
 
 def settled_image(record: Record) -> str:
     """Return the settled image. An image without a digest is named by its ID if its tag has moved."""
-    is_moved = is_another(record) and record.settled_image == record.settled_image_spec
+    is_moved = has_tag_moved(record) and record.settled_image == record.settled_image_spec
     return record.settled_image_id if is_moved and record.settled_image_id else record.settled_image
 
 
-def is_another(record: Record) -> bool:
+def has_tag_moved(record: Record) -> bool:
     """Whether the settled tag has since been resolved to another image."""
     return record.image_spec == record.settled_image_spec and record.image != record.settled_image
 

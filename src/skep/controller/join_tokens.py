@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 
 import structlog
 
-from skep.controller.clusters import ClusterBook
+from skep.controller.clusters import ClusterRegistry
 from skep.model.errors import SkepError
 from skep.model.state import Role
 from skep.ports import Clock
@@ -27,7 +27,7 @@ AGE_MAX_S = 3600.0
 class TokenRotation:
     """Rotates issued tokens. The cluster's document lists their roles, so a pending rotation survives a restart."""
 
-    def __init__(self, clusters: ClusterBook, clock: Clock) -> None:
+    def __init__(self, clusters: ClusterRegistry, clock: Clock) -> None:
         self._clusters, self._clock = clusters, clock
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._joining: Counter[str] = Counter()

@@ -24,17 +24,17 @@ from skep.model.state import (
     Setbacks,
 )
 from skep.planner import placement, replicas
-from skep.planner.conditions import advanced
-from skep.planner.members import ENDED, is_count, is_current, is_settled
+from skep.planner.conditions import next_progress
+from skep.planner.members import ENDED, is_current, is_exit_count, is_settled
 from skep.planner.placement import is_at_rest
 from skep.planner.restarts import (
     RESTART_CAP_S,
     UNSEEN,
+    count_exits,
     create_delay_s,
     ended,
-    forgiven,
-    noted,
-    recounted,
+    record_seen_exits,
+    reset_count,
     start_delay_s,
 )
 from skep.planner.service_spec import LEFT_SO
@@ -67,7 +67,7 @@ class Outcome:
 
 
 @dataclass(frozen=True, slots=True)
-class Sight:
+class Observation:
     """An observation, its start time, and the actions that were running or finished at that time."""
 
     desired: Desired
@@ -77,7 +77,7 @@ class Sight:
     outcomes: Mapping[str, Outcome]
 
 
-def is_blind(sight: Sight) -> bool:
+def is_blind(sight: Observation) -> bool:
     """Whether the listing failed completely."""
     return EVERYTHING in sight.observed.silent
 
@@ -115,7 +115,7 @@ _NONE = Failure("", ActionKind.CREATE, 0, 0.0, "")
 class FailureCounter:
     """Counts failures and successes while a ledger is being settled."""
 
-    def __init__(self, sight: Sight, ledger: Ledger, now_s: float, unit: float) -> None:
+    def __init__(self, sight: Observation, ledger: Ledger, now_s: float, unit: float) -> None:
         self._sight, self._ledger, self._unit = sight, ledger, unit
         self.now_s = now_s
         self.listing = Listing(sight.observed, ledger)
@@ -251,18 +251,18 @@ class FailureCounter:
         desired, observed = self._sight.desired, self._sight.observed
         ledger = replace(self._ledger, entries=entries, applied=self._applied_fingerprint())
         if not is_blind(self._sight):
-            ledger = replicas.recorded(desired, observed, replace(ledger, entries=self._ledger.entries))
+            ledger = replicas.record_completions(desired, observed, replace(ledger, entries=self._ledger.entries))
             ledger, desired = replace(ledger, entries=entries), replicas.remaining(desired, observed, ledger)
         if desired.numbered and not is_blind(self._sight):
-            self.failures = recounted(desired, observed, self._ledger, self.failures, self.now_s, self._unit)
-            ledger = replace(ledger, ended=noted(ledger.ended, observed))
+            self.failures = count_exits(desired, observed, self._ledger, self.failures, self.now_s, self._unit)
+            ledger = replace(ledger, ended=record_seen_exits(ledger.ended, observed))
         failures = tuple(f for f in self.failures.values() if self._still_matters(f))
         ledger = replace(ledger, failures=failures)
         ledger = replace(ledger, streak=self.streak) if desired.numbered else replace(ledger, streak=0, ended=())
         ledger = replace(ledger, setbacks=self._setbacks(failures))
-        ledger = replace(ledger, progress=advanced(desired, observed, ledger, self.now_s))
+        ledger = replace(ledger, progress=next_progress(desired, observed, ledger, self.now_s))
         if desired.numbered and not is_blind(self._sight) and is_at_rest(desired, observed, ledger, self.now_s):
-            return replace(ledger, streak=0, failures=tuple(f for f in failures if f.subject or is_count(f)))
+            return replace(ledger, streak=0, failures=tuple(f for f in failures if f.subject or is_exit_count(f)))
         return ledger
 
     def _setbacks(self, failures: tuple[Failure, ...]) -> tuple[Setbacks, ...]:
@@ -271,7 +271,7 @@ class FailureCounter:
         if not desired.numbered or desired.removed:
             return ()
         ended_on = placement.ended_on(before.failures, failures, self.listing.by_id)
-        return placement.noted(before.setbacks, (*self._refusing, *ended_on), desired.sources, self.now_s)
+        return placement.record_setbacks(before.setbacks, (*self._refusing, *ended_on), desired.sources, self.now_s)
 
     def _applied_fingerprint(self) -> str:
         """Return the fingerprint last applied to the service.
@@ -288,7 +288,7 @@ class FailureCounter:
         desired, observed = self._sight.desired, self._sight.observed
         if failure.kind is ActionKind.CREATE:
             return not desired.removed and (not desired.numbered or self._is_of_a_source(failure))
-        if desired.numbered and is_count(failure):
+        if desired.numbered and is_exit_count(failure):
             return not desired.removed
         member = self.listing.by_id.get(failure.subject)
         if member is None:
@@ -323,7 +323,7 @@ class Settled:
     resume: tuple[Entry, ...] = ()
 
 
-def settle(ledger: Ledger, sight: Sight, now_s: float, unit: float) -> Settled:
+def settle(ledger: Ledger, sight: Observation, now_s: float, unit: float) -> Settled:
     """Drop finished entries, record failures, and find the entries to resume. `unit` is random in [0, 1)."""
     counter = FailureCounter(sight, ledger, now_s, unit)
     counter.listing.active += sum(_is_on_its_way(e, sight, counter.listing) for e in ledger.entries)
@@ -348,7 +348,7 @@ def settle(ledger: Ledger, sight: Sight, now_s: float, unit: float) -> Settled:
     return Settled(counter.closed(tuple(entries)), tuple(resume))
 
 
-def _is_on_its_way(entry: Entry, sight: Sight, listing: Listing) -> bool:
+def _is_on_its_way(entry: Entry, sight: Observation, listing: Listing) -> bool:
     """Whether a running or finished creation is not listed yet. It has priority over interrupted ones (W42)."""
     outcome = sight.outcomes.get(entry.request)
     done = outcome is not None and outcome.error is None
@@ -369,7 +369,7 @@ def _phase(entry: Entry, outcome: Outcome | None) -> Phase:
     return Phase.BEGUN if entry.phase is Phase.AWAITED else entry.phase
 
 
-def _is_open(entry: Entry, outcome: Outcome | None, sight: Sight, listing: Listing) -> bool:
+def _is_open(entry: Entry, outcome: Outcome | None, sight: Observation, listing: Listing) -> bool:
     """Whether an action that is not running stays in the ledger. Without a listing, creations and removals stay."""
     if is_blind(sight):
         return entry.kind is ActionKind.CREATE or entry.kind in REMOVALS
@@ -385,7 +385,7 @@ def _is_open(entry: Entry, outcome: Outcome | None, sight: Sight, listing: Listi
     return begun and entry.kind in REMOVALS and entry.member in listing.by_id
 
 
-def _shows(entry: Entry, sight: Sight, listing: Listing) -> bool:
+def _shows(entry: Entry, sight: Observation, listing: Listing) -> bool:
     """Whether the listing shows the action's result. Members without a request ID are matched by slot."""
     if entry.kind in REMOVALS:
         silent = sight.observed.silent
@@ -404,7 +404,7 @@ def _may_have_acted(error: Exception | None) -> bool:
     return isinstance(error, UnavailableError | NotReadyError)
 
 
-def _is_wanted(entry: Entry, made: Member | None, sight: Sight, listing: Listing) -> bool:
+def _is_wanted(entry: Entry, made: Member | None, sight: Observation, listing: Listing) -> bool:
     """Whether to resume a creation. If its spec or slot is obsolete, the planner removes any partial result."""
     desired = sight.desired
     if made is not None and not desired.removed and desired.role is Role.MANAGER:
@@ -423,18 +423,18 @@ def _is_wanted(entry: Entry, made: Member | None, sight: Sight, listing: Listing
     return is_coming if desired.slots is None else entry.slot in desired.slots
 
 
-def _left_a_node(entry: Entry, sight: Sight) -> bool:
+def _left_a_node(entry: Entry, sight: Observation) -> bool:
     """Whether the new manager joined and then vanished. Its node must leave Raft before it is replaced (N6)."""
     gone = [m for m in sight.observed.members if m.life is Life.GONE and m.slot in (entry.slot, None)]
     return sight.desired.role is Role.MANAGER and bool(gone)
 
 
-def _has_a_place(entry: Entry, sight: Sight) -> bool:
+def _has_a_place(entry: Entry, sight: Observation) -> bool:
     """Whether the entry's engine is still eligible and not lost (W35)."""
     return entry.source in sight.desired.sources and entry.source not in sight.observed.lost
 
 
-def _is_due(entry: Entry, counter: FailureCounter, sight: Sight) -> bool:
+def _is_due(entry: Entry, counter: FailureCounter, sight: Observation) -> bool:
     desired, is_creation = sight.desired, entry.kind is ActionKind.CREATE
     if is_blind(sight) or (is_creation and desired.hold):
         return False
@@ -452,7 +452,7 @@ def forgive(ledger: Ledger) -> Ledger:
 
     Earlier exits do not count against the new generation (W47).
     """
-    kept = tuple(forgiven(f) for f in ledger.failures if is_count(f))
+    kept = tuple(reset_count(f) for f in ledger.failures if is_exit_count(f))
     return replace(ledger, failures=kept, applied="", streak=0, setbacks=(), ended=UNSEEN)
 
 

@@ -10,10 +10,10 @@ import structlog
 from skep.controller import machine_identity
 from skep.controller.admission import SWARM_TAG
 from skep.controller.backend import Resolved
-from skep.controller.clusters import ClusterBook, Place, Topology, removed_first, why_astray
-from skep.controller.drains import Share
+from skep.controller.clusters import ClusterRegistry, Place, Topology, removed_first, why_astray
+from skep.controller.drains import DrainScope
 from skep.controller.join_tokens import TokenRotation
-from skep.controller.revisions import as_settled, standing_still
+from skep.controller.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
@@ -81,7 +81,7 @@ PATIENCE_MAX_S = 30.0
 """The timeout doubles up to this limit while any engine does not respond, since the host may be busy."""
 
 
-class Memory:
+class GroupCache:
     """One group's in-memory cache. `patience_s` is the current timeout for its machines' engines."""
 
     def __init__(self, key: Key, clock: Clock, poll_s: float) -> None:
@@ -206,14 +206,14 @@ class Group:
     first: Spec | None = None
 
 
-class Machines:
-    """Implements `Level` for groups."""
+class GroupBackend:
+    """Implements `Backend` for groups."""
 
     def __init__(
         self,
         topology: Topology,
         plugins: Plugins,
-        clusters: ClusterBook,
+        clusters: ClusterRegistry,
         clock: Clock,
         limits: Limits,
         drain_wait_s: float,
@@ -223,7 +223,7 @@ class Machines:
     ) -> None:
         self._topology, self._plugins, self._clusters, self._clock = topology, plugins, clusters, clock
         self._limits, self._drain_wait_s, self._poll_s, self._burst = limits, drain_wait_s, poll_s, burst
-        self._memories: dict[Key, Memory] = {}
+        self._memories: dict[Key, GroupCache] = {}
         self._lapsing: dict[Key, tuple[str, float]] = {}
         self._own = own
         self._tokens = TokenRotation(clusters, clock)
@@ -254,10 +254,10 @@ class Machines:
             limits=self._limits_of(group),
             own=self._own,
         )
-        memory = self._memories.setdefault(document.key, Memory(document.key, self._clock, self._poll_s))
+        memory = self._memories.setdefault(document.key, GroupCache(document.key, self._clock, self._poll_s))
         actuator = GroupActuator(group, self._clusters, self._clock, self._drain_wait_s, self._tokens, memory)
         poll_s = None if can(group.instance, Watchable) else self._poll_s
-        desired = standing_still(desired, asked, document)
+        desired = apply_pause(desired, asked, document)
         return Resolved(
             desired,
             record,
@@ -268,13 +268,13 @@ class Machines:
             share=self._share(group, places),
         )
 
-    def _share(self, group: Group, places: Sequence[Place]) -> Share:
+    def _share(self, group: Group, places: Sequence[Place]) -> DrainScope:
         """Return the groups to coordinate drains with. There are none if the whole cluster is being deleted."""
         cluster = group.place.cluster
         if group.place.role is None or group.ends or not cluster:
-            return Share()
+            return DrainScope()
         others = [p.key for p in places if p.cluster == cluster and p.role is not None and p.key != group.place.key]
-        return Share(cluster, tuple(others), self._drain_wait_s)
+        return DrainScope(cluster, tuple(others), self._drain_wait_s)
 
     async def _joined(self, place: Place, record: Record) -> Record:
         """Record a worker group's cluster once it is formed, so that adding clusters does not move the group."""
@@ -389,16 +389,16 @@ class GroupActuator:
     def __init__(
         self,
         group: Group,
-        clusters: ClusterBook,
+        clusters: ClusterRegistry,
         clock: Clock,
         drain_wait_s: float,
         tokens: TokenRotation,
-        memory: Memory | None = None,
+        memory: GroupCache | None = None,
     ) -> None:
         """`memory` carries cached responses between reconciles."""
         self._group, self._clusters, self._clock, self._drain_wait_s = group, clusters, clock, drain_wait_s
         self._tokens = tokens
-        self._memory = memory or Memory(group.spec.key, clock, 0.0)
+        self._memory = memory or GroupCache(group.spec.key, clock, 0.0)
         self._seen: dict[str, InstanceDescription] = {}
 
     async def observe(self, desired: Desired) -> Observed:

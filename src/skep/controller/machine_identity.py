@@ -14,7 +14,7 @@ from skep.model.json import Json, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import GroupSpec, PluginRef, Spec
 from skep.model.state import Entry, Health, Life, Member, Role
-from skep.ports import FlavorPlugin, InstancePlugin, Lasting, can
+from skep.ports import FlavorPlugin, InstancePlugin, UpdatesInPlace, can
 from skep.specs.go_json import go_string
 
 # --- InfraKit's configuration hash
@@ -146,7 +146,7 @@ def replace_sha(spec: GroupSpec, instance: InstancePlugin, flavor: FlavorPlugin)
 
 
 def _lasting(plugin: InstancePlugin | FlavorPlugin, ref: PluginRef) -> RawJson:
-    return plugin.lasting(ref.properties) if can(plugin, Lasting) else ref.properties
+    return plugin.lasting(ref.properties) if can(plugin, UpdatesInPlace) else ref.properties
 
 
 @lru_cache(maxsize=4096)

@@ -55,7 +55,7 @@ def keeper_of(container: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class OwnerProbe:
     """A probe for the owner of `uid`. `is_swarm`: it is sent to a manager.
 
     The answer is cached for the asking object's `generation`, so an owner that is briefly down later keeps its members.
@@ -72,15 +72,15 @@ class Question:
         return {"Name": f"{PREFIX}{self.uid}", **kind}
 
 
-class Keepers:
+class OwnerProbes:
     """Sends ownership probes, and answers those of other controllers."""
 
     def __init__(self, clock: Clock, controller: str, lives: Lives) -> None:
         """`lives` returns the UIDs that this skep manages."""
         self._clock, self._controller, self._lives = clock, controller, lives
-        self._known: dict[tuple[Question, str], bool] = {}
+        self._known: dict[tuple[OwnerProbe, str], bool] = {}
 
-    async def is_kept(self, question: Question, engine: Engine) -> bool:
+    async def is_kept(self, question: OwnerProbe, engine: Engine) -> bool:
         """Whether a running skep owns the UID. A no takes ten seconds. May raise UnavailableError."""
         asked = (question, engine.endpoint)
         if asked not in self._known:
@@ -88,7 +88,7 @@ class Keepers:
             log.info("checked whether another skep manages this workload", uid=question.uid, is_kept=self._known[asked])
         return self._known[asked]
 
-    async def _ask(self, question: Question, engine: Engine) -> bool:
+    async def _ask(self, question: OwnerProbe, engine: Engine) -> bool:
         """Probe twice, in case the owner's event stream is down. If the name is free again, the owner answered."""
         body = {**question.body, "Labels": {CONTROLLER_LABEL: self._controller}}
         for _ in range(ROUNDS):
@@ -135,7 +135,7 @@ class Owner:
     uid: str
     lives: frozenset[str] = frozenset()
     generation: int = 0
-    keepers: Keepers | None = field(default=None, compare=False)
+    owner_probes: OwnerProbes | None = field(default=None, compare=False)
 
     def is_of_this_name(self, service: Service) -> bool:
         """Whether a skep with this controller name created the service."""
@@ -148,11 +148,11 @@ class Owner:
 
     async def inherits(self, service: Service, manager: Engine) -> bool:
         """Whether the service is an orphan: it has another UID, which no running skep owns."""
-        if self.keepers is None or self.owns(service) or not self.is_of_this_name(service):
+        if self.owner_probes is None or self.owns(service) or not self.is_of_this_name(service):
             return False
-        question = Question(service.labels[UID_LABEL], self.generation, is_swarm=True)
+        question = OwnerProbe(service.labels[UID_LABEL], self.generation, is_swarm=True)
         try:
-            return not await self.keepers.is_kept(question, manager)
+            return not await self.owner_probes.is_kept(question, manager)
         except SkepError:
             return False
 

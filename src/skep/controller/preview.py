@@ -6,8 +6,8 @@ from dataclasses import replace
 from skep.controller import machine_identity
 from skep.controller.admission import ReadRecord
 from skep.controller.clusters import Topology
-from skep.controller.reconciler import Reconciler, Seen
-from skep.controller.repository import Catalog, is_unchanged, next_document
+from skep.controller.reconciler import LastReconcile, Reconciler
+from skep.controller.repository import SpecCatalog, is_unchanged, next_document
 from skep.controller.revisions import as_begun, as_settled, fields, revision_at
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
@@ -16,7 +16,7 @@ from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanVi
 from skep.planner import container_spec, service_spec
 from skep.planner.messages import (
     EVERYWHERE,
-    MADE_ANEW,
+    RECREATED,
     TRIED_AGAIN,
     explain_action,
     explain_field,
@@ -24,7 +24,7 @@ from skep.planner.messages import (
     pace,
     pace_on_engines,
 )
-from skep.planner.planner import of_members, of_replicas
+from skep.planner.planner import member_effects, replica_effects
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
 
@@ -34,10 +34,10 @@ REPLACING = ("TaskTemplate", "EndpointSpec")
 """Parts of a service for which a Swarm replaces its containers."""
 
 
-class Consequences:
+class EffectPredictor:
     """Predicts effects from the last observation, without calling an engine. Shared by plan and the commands."""
 
-    def __init__(self, topology: Topology, seen: Callable[[Key], Seen | None], record: ReadRecord) -> None:
+    def __init__(self, topology: Topology, seen: Callable[[Key], LastReconcile | None], record: ReadRecord) -> None:
         self._topology, self._seen, self._record = topology, seen, record
 
     async def of(
@@ -72,7 +72,7 @@ class Consequences:
         return await self.of(document, replace(spec, count=0, mode="replicated"))
 
     async def _of_group(
-        self, before: SpecDocument | None, spec: GroupSpec, seen: Seen | None
+        self, before: SpecDocument | None, spec: GroupSpec, seen: LastReconcile | None
     ) -> tuple[EffectView, ...]:
         desired = Desired(
             spec.key,
@@ -84,16 +84,16 @@ class Consequences:
             paused=_pause(before),
         )
         observed = seen.observed if seen else Observed()
-        return of_members(desired, observed, await self._ledger(spec.key, seen))
+        return member_effects(desired, observed, await self._ledger(spec.key, seen))
 
-    async def _ledger(self, key: Key, seen: Seen | None) -> Ledger:
+    async def _ledger(self, key: Key, seen: LastReconcile | None) -> Ledger:
         return (await self._record(key)).ledger if seen else Ledger()
 
     async def _of_workload(
-        self, before: SpecDocument | None, spec: WorkloadSpec, seen: Seen | None
+        self, before: SpecDocument | None, spec: WorkloadSpec, seen: LastReconcile | None
     ) -> tuple[EffectView, ...]:
         if seen is None or before is None or before.fault:
-            return of_replicas(0, spec.count, current=0) if before is None else ()
+            return replica_effects(0, spec.count, current=0) if before is None else ()
         record = await self._record(spec.key)
         followed = _workload((as_begun if seen.desired.in_place else as_settled)(before).spec)
         revision = revision_at(before.history, record.settled)
@@ -106,7 +106,7 @@ class Consequences:
             effects = _of_service(followed, settled, spec, seen.observed)
         else:
             desired = replace(_of_containers(followed, settled, spec, seen.desired), paused=_pause(before))
-            effects = of_members(desired, seen.observed, record.ledger)
+            effects = member_effects(desired, seen.observed, record.ledger)
         return effects if followed.constraints == spec.constraints else _kept_unless("move", effects)
 
 
@@ -127,12 +127,12 @@ def _of_service(
     """During a rollout, some tasks run the `followed` spec and the others still run the `settled` one."""
     there = sum(member.wanted for member in observed.members)
     if spec.mode == "global" != followed.mode:
-        return of_replicas(there, 0, current=0)  # only the Swarm knows how many nodes match
+        return replica_effects(there, 0, current=0)  # only the Swarm knows how many nodes match
     is_rolling = _is_other_service(settled, followed)
     old = sum(max(0, member.running - member.updated) for member in observed.members) if is_rolling else 0
     counts = ((settled, old), (followed, max(0, there - old)))
     current = sum(count for template, count in counts if not _is_other_service(template, spec))
-    return of_replicas(there, there if spec.mode == "global" else spec.count, current=current)
+    return replica_effects(there, there if spec.mode == "global" else spec.count, current=current)
 
 
 def _of_containers(followed: WorkloadSpec, settled: WorkloadSpec, spec: WorkloadSpec, desired: Desired) -> Desired:
@@ -149,10 +149,10 @@ def _of_containers(followed: WorkloadSpec, settled: WorkloadSpec, spec: Workload
 def of_found(desired: Desired, observed: Observed, spec: Spec) -> tuple[EffectView, ...]:
     """The effects on members that predate their object, for example after the state was lost."""
     if not desired.in_place or not isinstance(spec, WorkloadSpec):
-        return of_members(desired, observed, Ledger())
+        return member_effects(desired, observed, Ledger())
     there = sum(member.running for member in observed.members)
     is_other = any(path.startswith(REPLACING) for member in observed.members for path in member.drift)
-    return of_replicas(there, there if spec.mode == "global" else spec.count, current=0 if is_other else there)
+    return replica_effects(there, there if spec.mode == "global" else spec.count, current=0 if is_other else there)
 
 
 def _pause(before: SpecDocument | None) -> str:
@@ -189,14 +189,14 @@ class Preview:
 
     def __init__(
         self,
-        catalog: Catalog,
+        catalog: SpecCatalog,
         reconciler: Callable[[Kind], Reconciler],
-        consequences: Consequences,
+        predictor: EffectPredictor,
         awaits_apply: Callable[[Key], bool],
     ) -> None:
         """`awaits_apply` tells whether applying an unchanged spec would create a new generation."""
         self._catalog, self._reconciler = catalog, reconciler
-        self._consequences, self._awaits_apply = consequences, awaits_apply
+        self._predictor, self._awaits_apply = predictor, awaits_apply
 
     async def plan(self, specs: Sequence[Spec], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """One plan for each spec, as if all of them had been accepted."""
@@ -220,13 +220,13 @@ class Preview:
         earlier = before or await self._catalog.before(wanted.key)
         spec = spec_of(wanted.spec)
         resolve = wanted.resolve == wanted.generation
-        is_found = self._consequences.is_unaccounted(wanted.key) or any(
+        is_found = self._predictor.is_unaccounted(wanted.key) or any(
             before is None or member.foreign for member in observed.members
         )
         if is_found:
             effects = of_found(desired, observed, spec)
         else:
-            effects = await self._consequences.of(earlier, spec, resolve=resolve)
+            effects = await self._predictor.of(earlier, spec, resolve=resolve)
         is_retried = not (other or is_found) and change == "configured" and self._awaits_apply(wanted.key)
         return PlanView(
             str(wanted.key),
@@ -257,7 +257,7 @@ def _pace(spec: Spec, plan: Plan, observed: Observed) -> tuple[str, ...]:
     if service_spec.needs_canary(spec, changed, recreates=recreates) and any(m.running for m in observed.members):
         notes.append(f"one extra replica tests the release for {service_spec.monitor_s(spec):g} s first")
     if recreates:
-        notes.append(MADE_ANEW + (EVERYWHERE if spec.mode == "global" else ""))
+        notes.append(RECREATED + (EVERYWHERE if spec.mode == "global" else ""))
     elif any(a.kind is not ActionKind.UPDATE for a in outdated):
         notes.append(pace_on_engines(spec))
     elif any(path.startswith(REPLACING) for path in changed):

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import structlog
 
-from skep.controller.clusters import ClusterBook
+from skep.controller.clusters import ClusterRegistry
 from skep.model.engine import EngineInfo
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError
 from skep.model.state import ClusterManager
@@ -54,7 +54,7 @@ class Survivor:
 class Recovery:
     """Finds a surviving manager and recovers the Swarm from it. Caches nothing."""
 
-    def __init__(self, clusters: ClusterBook, engines: Engines) -> None:
+    def __init__(self, clusters: ClusterRegistry, engines: Engines) -> None:
         self._clusters, self._engines = clusters, engines
 
     async def survivor(self, cluster: str, wanted: str) -> Survivor:
@@ -77,7 +77,7 @@ class Recovery:
             log.info("a manager does not answer", manager=manager.name, reason=str(error))
         return Asked(manager.name, manager.endpoint, info)
 
-    async def go_on_from(self, cluster: str, survivor: Survivor) -> None:
+    async def recover_from(self, cluster: str, survivor: Survivor) -> None:
         """Make the survivor the Swarm's only manager."""
         log.warning("recovering the Swarm from one manager", cluster=cluster, manager=survivor.name)
         try:

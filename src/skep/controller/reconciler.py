@@ -19,23 +19,23 @@ from dataclasses import dataclass, replace
 import structlog
 
 from skep.controller import ledger as ledgers
-from skep.controller.backend import Level, Resolved
+from skep.controller.backend import Backend, Resolved
 from skep.controller.drains import Drains
-from skep.controller.image_digests import is_another
-from skep.controller.ledger import Outcome, Sight
-from skep.controller.repository import Author, Catalog, Journal, Records, found
+from skep.controller.image_digests import has_tag_moved
+from skep.controller.ledger import Observation, Outcome
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, find_document
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError
 from skep.model.plan import ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
-from skep.planner.conditions import conditions, is_converged, is_over
-from skep.planner.health import Sickness
+from skep.planner.conditions import conditions, is_converged, is_deletion_done
+from skep.planner.health import HealthTimers
 from skep.planner.invariants import check_plan
-from skep.planner.messages import explain_action, news
-from skep.planner.planner import coming, going, unhurried
+from skep.planner.messages import events_between, explain_action
+from skep.planner.planner import creation_count, removal_count, without_pacing
 from skep.planner.planner import plan as make_plan
-from skep.planner.replicas import recorded, remaining
+from skep.planner.replicas import record_completions, remaining
 from skep.planner.rollout import why_failed
 from skep.ports import Actuator, Advance, Clock
 from skep.store.documents import SpecDocument
@@ -126,8 +126,8 @@ class FailedRollouts:
     unchanged. After it, the new generation or the pause prevents a second response.
     """
 
-    def __init__(self, catalog: Catalog, records: Records, journal: Journal, clock: Clock) -> None:
-        self._catalog, self._records, self._journal, self._clock = catalog, records, journal, clock
+    def __init__(self, catalog: SpecCatalog, records: RecordRepository, event_log: EventLog, clock: Clock) -> None:
+        self._catalog, self._records, self._event_log, self._clock = catalog, records, event_log, clock
 
     async def answer(self, document: SpecDocument, record: Record, desired: Desired, why: str) -> bool:
         """Handle the failure. Returns True if the spec changed, so that the key needs another reconcile.
@@ -137,7 +137,7 @@ class FailedRollouts:
         if record.settled == document.generation:
             return False
         spec, failed = settled_spec(document, record), f"generation {document.generation} failed: {why}"
-        is_new = spec is not None and (spec != document.spec or is_another(record))
+        is_new = spec is not None and (spec != document.spec or has_tag_moved(record))
         if desired.in_place and spec is not None and not is_new and not is_automatic(document):
             return False
         try:
@@ -156,7 +156,7 @@ class FailedRollouts:
     async def _pause(self, document: SpecDocument, record: Record, desired: Desired, why: str) -> None:
         pause = begin(document, record, AUTHOR, self._clock.wall_s(), why, automatic=True)
         if desired.numbered and (
-            as_settled(replace(document, paused=pause)).spec != document.spec or is_another(record)
+            as_settled(replace(document, paused=pause)).spec != document.spec or has_tag_moved(record)
         ):
             # The exits belong to the failed template, so reset the back-off for the previous one. Do it first: nothing
             # would reset it after the pause, while a crash in between only repeats the failure.
@@ -166,7 +166,7 @@ class FailedRollouts:
         self._announce(document, "Paused", why)
 
     def _announce(self, document: SpecDocument, reason: str, why: str) -> None:
-        self._journal.say(document.key, reason, f"generation {document.generation} by {AUTHOR}: {why}")
+        self._event_log.say(document.key, reason, f"generation {document.generation} by {AUTHOR}: {why}")
         log.info("rollout failed", key=str(document.key), answer=reason, generation=document.generation, why=why)
 
 
@@ -174,7 +174,7 @@ class FailedRollouts:
 
 
 @dataclass(frozen=True, slots=True)
-class Seen:
+class LastReconcile:
     """The result of a key's last reconcile, kept in memory for status views.
 
     at_s: monotonic time of the reconcile.
@@ -221,7 +221,7 @@ class _LastInputs:
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class ReconcileResult:
     """The result of a reconcile, for the worker.
 
     recheck_after_s: when to reconcile again without a wake-up. None waits for the resync.
@@ -239,19 +239,19 @@ class Reconciler:
 
     def __init__(
         self,
-        backend: Level,
-        catalog: Catalog,
-        records: Records,
-        journal: Journal,
+        backend: Backend,
+        catalog: SpecCatalog,
+        records: RecordRepository,
+        event_log: EventLog,
         actions: Actions,
         clock: Clock,
         rng: random.Random,
     ) -> None:
         self._backend, self._catalog, self._records = backend, catalog, records
-        self._journal, self._actions, self._clock, self._rng = journal, actions, clock, rng
-        self._failed_rollouts = FailedRollouts(catalog, records, journal, clock)
-        self._health_timers = Sickness()
-        self._seen: dict[Key, Seen] = {}
+        self._event_log, self._actions, self._clock, self._rng = event_log, actions, clock, rng
+        self._failed_rollouts = FailedRollouts(catalog, records, event_log, clock)
+        self._health_timers = HealthTimers()
+        self._seen: dict[Key, LastReconcile] = {}
         self._errors: dict[Key, str] = {}
         self._last_inputs: dict[Key, _LastInputs] = {}
         self._lost_s: dict[str, float] = {}
@@ -261,7 +261,7 @@ class Reconciler:
         """Return the error of the key's last reconcile, or "" if it succeeded."""
         return self._errors.get(key, "")
 
-    def seen(self, key: Key) -> Seen | None:
+    def seen(self, key: Key) -> LastReconcile | None:
         return self._seen.get(key)
 
     def recent_losses(self) -> Mapping[str, float]:
@@ -287,22 +287,22 @@ class Reconciler:
         """Return the keys last seen on this cluster, and those without a known cluster."""
         return tuple(k for k, seen in self._seen.items() if seen.cluster in (cluster, ""))
 
-    async def reconcile(self, key: Key) -> Turn:
+    async def reconcile(self, key: Key) -> ReconcileResult:
         """Reconcile the key once. Even if this raises SkepError, every started action is in the ledger."""
         try:
             turn = await self._reconcile(key)
         except SkepError as error:
             self._errors[key] = str(error)
             if not isinstance(error, StaleTermError):  # the new leader numbers the events now
-                await self._journal.flush()
+                await self._event_log.flush()
             raise
         had_error = self._errors.pop(key, None) is not None
         return replace(turn, rested=turn.rested and not had_error)
 
-    async def _reconcile(self, key: Key) -> Turn:
+    async def _reconcile(self, key: Key) -> ReconcileResult:
         """Resolve and observe. Then plan, unless the key is idle, fully deleted, or its rollout has just failed."""
         world = await self._catalog.list()
-        document = found(world, key)
+        document = find_document(world, key)
         if document is None:
             return await self._clean_up_freed(key)
         resolved = await self._backend.resolve(document, await self._records.read(key), world)
@@ -311,22 +311,22 @@ class Reconciler:
         listed = await resolved.actuator.observe(desired)
         if self._is_idle(resolved, before, listed):
             self._note_unchanged(resolved)
-            await self._journal.flush()
-            return Turn(resolved.poll_s, rested=True)
+            await self._event_log.flush()
+            return ReconcileResult(resolved.poll_s, rested=True)
         self._note_losses(resolved, listed)
         if record.observed_generation != document.generation:
             record = replace(record, ledger=ledgers.forgive(record.ledger))
         observed, settled, outcomes = self._settle(desired, listed, record.ledger, before)
         desired = remaining(desired, observed, settled.ledger)
-        if document.removed and is_over(observed, settled.ledger):
+        if document.removed and is_deletion_done(observed, settled.ledger):
             return await self._finish_deletion(document, world)
         differs = await self._differs_from_backup(desired, observed, settled.ledger)
         if differs:
             desired = replace(desired, hold=_backup_hold(key))
         failed = why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
         if failed and await self._failed_rollouts.answer(document, record, desired, failed):
-            await self._journal.flush()
-            return Turn(recheck_after_s=0.0)
+            await self._event_log.flush()
+            return ReconcileResult(recheck_after_s=0.0)
         async with self._drains.turn(resolved.share):
             desired = replace(desired, hold_drain=await self._drains.hold(resolved.share))
             return await self._plan_and_act(
@@ -335,7 +335,7 @@ class Reconciler:
 
     async def _plan_and_act(
         self, resolved: Resolved, state: _PlanInput, settled: ledgers.Settled, outcomes: set[str]
-    ) -> Turn:
+    ) -> ReconcileResult:
         """Plan, store the actions in the ledger, and start them."""
         desired, observed, record, key = state.desired, state.observed, resolved.record, resolved.desired.key
         plan = self._checked_plan(desired, observed, settled.ledger)
@@ -345,13 +345,13 @@ class Reconciler:
         ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._new_request_id, self._clock.wall_s())
         updated = self._updated_record(record, desired, observed, plan, ledger)
         await self._records.write(updated)
-        for one in news(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
-            self._journal.say(key, one.reason, one.message)
+        for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
+            self._event_log.say(key, one.reason, one.message)
             log.info("news", key=str(key), reason=one.reason, text=one.message)
         if (settled.resume or begun) and await self._catalog.get(key) is None:
-            return Turn(recheck_after_s=0.0)  # freed during this reconcile: start nothing
+            return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
-        self._seen[key] = Seen(
+        self._seen[key] = LastReconcile(
             desired,
             observed,
             plan,
@@ -365,8 +365,8 @@ class Reconciler:
         self._announce(key, plan, ledger)
         for entry in (*settled.resume, *begun):
             self._start(resolved, observed, entry)
-        await self._journal.flush()
-        return Turn(_sooner(plan.recheck_after_s, resolved.poll_s))
+        await self._event_log.flush()
+        return ReconcileResult(_sooner(plan.recheck_after_s, resolved.poll_s))
 
     def _is_idle(self, resolved: Resolved, before: _ActionSnapshot, listed: Observed) -> bool:
         """Whether planning can be skipped: nothing is pending, and the inputs of the last plan are unchanged."""
@@ -395,34 +395,34 @@ class Reconciler:
         """Return the observation with health durations, the updated ledger, and the requests that are settled."""
         outcomes = before.outcomes
         observed = self._health_timers.timed(desired, listed, before.at_s)
-        sight = Sight(desired, observed, before.at_s, before.running, outcomes)
+        sight = Observation(desired, observed, before.at_s, before.running, outcomes)
         ledger = ledgers.advance(ledger, self._actions.phases(desired.key))
         settled = ledgers.settle(ledger, sight, self._clock.monotonic_s(), self._rng.random())
         awaited = {e.request for e in settled.ledger.entries if e.phase is Phase.AWAITED}
         return observed, settled, set(outcomes) - awaited
 
-    async def _clean_up_freed(self, key: Key) -> Turn:
+    async def _clean_up_freed(self, key: Key) -> ReconcileResult:
         """Clean up a key that was freed or never existed.
 
         Running actions finish first and wake the key again. The record stays until then, in case the spec is reapplied.
         """
         if self._actions.running(key):
-            return Turn()
+            return ReconcileResult()
         await self._records.erase(key)
         self._actions.settled(key, set(self._actions.outcomes(key)))
         self._drop(key)
-        return Turn(over=True)
+        return ReconcileResult(over=True)
 
-    async def _finish_deletion(self, document: SpecDocument, world: Sequence[SpecDocument]) -> Turn:
+    async def _finish_deletion(self, document: SpecDocument, world: Sequence[SpecDocument]) -> ReconcileResult:
         """Complete a deletion. The spec is deleted last, so that a crash in between repeats this step."""
         await self._backend.forgotten(document, world)
         await self._records.erase(document.key)
         if not await self._catalog.forget(document.key, document.generation):
-            return Turn(recheck_after_s=0.0)
+            return ReconcileResult(recheck_after_s=0.0)
         self._drop(document.key)
-        self._journal.say(document.key, "Removed", "deletion complete")
-        await self._journal.flush()
-        return Turn(over=True)
+        self._event_log.say(document.key, "Removed", "deletion complete")
+        await self._event_log.flush()
+        return ReconcileResult(over=True)
 
     def _drop(self, key: Key) -> None:
         self._seen.pop(key, None)
@@ -483,7 +483,7 @@ class Reconciler:
         counts = Counter((a.kind.value, a.reason.value, explain_action(key.kind, a)) for a in actions)
         for (kind, reason, text), count in counts.items():
             message = text if count == 1 else f"{count} × {text}"
-            self._journal.say(key, reason, message)
+            self._event_log.say(key, reason, message)
             log.info("action", key=str(key), kind=kind, reason=reason, text=message)
 
     def _start(self, resolved: Resolved, observed: Observed, entry: Entry) -> None:
@@ -511,17 +511,17 @@ class Reconciler:
         resolved = await self._backend.resolve(document, before, world)
         wanted = replace(resolved.desired, hold=resolved.refusal, hold_removal="", drains_max=0)
         is_new = before.observed_generation != document.generation
-        desired, ledger = unhurried(wanted, ledgers.forgive(before.ledger) if is_new else before.ledger)
+        desired, ledger = without_pacing(wanted, ledgers.forgive(before.ledger) if is_new else before.ledger)
         observed = await resolved.actuator.observe(desired)
-        ledger = recorded(desired, observed, ledger)
+        ledger = record_completions(desired, observed, ledger)
         desired = remaining(desired, observed, ledger)
         return desired, observed, make_plan(desired, observed, ledger, self._clock.monotonic_s())
 
 
 def _log_counts(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> None:
     for event, count in (
-        ("creating members", coming(desired, observed, ledger, plan)),
-        ("removing members", going(desired, plan)),
+        ("creating members", creation_count(desired, observed, ledger, plan)),
+        ("removing members", removal_count(desired, plan)),
     ):
         if count:
             log.info(event, key=str(desired.key), count=count)

@@ -7,16 +7,16 @@ from urllib.parse import urlsplit
 
 from skep.controller.container_inventory import Found
 from skep.controller.containers import ContainerActuator
-from skep.controller.reconciler import Seen
+from skep.controller.reconciler import LastReconcile
 from skep.controller.service_status import ENDED, FAILED, STOPPED, error_of
 from skep.controller.services import ServiceActuator, Workload
-from skep.model.engine import BY_ITSELF, LIVE, ClusterKind, ClusterSight, Node, Task
+from skep.model.engine import EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
 from skep.model.spec import Kind
 from skep.model.state import Entry, Failure, Health, Ledger, Life, Member, Role
 from skep.model.views import KeyView, MemberView
 from skep.planner.constraints import may_run
-from skep.planner.forecast import LEFT_ALONE, Next, Opening, Outlook
+from skep.planner.forecast import NOT_REPLACED, Forecast, MissingMember, Next
 from skep.planner.members import follows_newest
 from skep.planner.messages import explain_entry
 
@@ -54,7 +54,9 @@ HERE = "localhost"
 _ORDER = (Life.RUNNING, Life.UNKNOWN, Life.PENDING, Life.STOPPED, Life.DEAD, Life.GONE)
 
 
-def with_containers(view: KeyView, seen: Seen, actuator: ContainerActuator, ledger: Ledger, now: Now) -> KeyView:
+def with_containers(
+    view: KeyView, seen: LastReconcile, actuator: ContainerActuator, ledger: Ledger, now: Now
+) -> KeyView:
     """Add a row for each existing or missing container, and `host:port` for each published port."""
     sight, found = actuator.sight(), {f.container.id: f for f in actuator.found}
     silent_s = actuator.silences()
@@ -62,7 +64,7 @@ def with_containers(view: KeyView, seen: Seen, actuator: ContainerActuator, ledg
     page = _ContainerRows(view.name, seen, look, found, hosts_of(sight), names_of(sight), silent_s, now)
     running = [f for f in actuator.found if f.container.state == "running"]
     there = [page.row(m) for m in sorted(seen.observed.members, key=_order) if m.id in page.found]
-    missing = [page.missing(o) for o in look.openings if not look.is_told_by_the_dead(o)]
+    missing = [page.missing(o) for o in look.openings if not look.is_shown_on_exited_row(o)]
     return replace(
         view,
         members=(*there, *missing),
@@ -71,9 +73,9 @@ def with_containers(view: KeyView, seen: Seen, actuator: ContainerActuator, ledg
     )
 
 
-def outlook_of(seen: Seen, ledger: Ledger, now: Now, lost_s: Mapping[str, float] | None = None) -> Outlook:
+def outlook_of(seen: LastReconcile, ledger: Ledger, now: Now, lost_s: Mapping[str, float] | None = None) -> Forecast:
     """Build the forecast from the last reconcile."""
-    return Outlook(seen.desired, seen.observed, ledger, seen.plan, seen.at_s, now.monotonic_s, lost_s or {})
+    return Forecast(seen.desired, seen.observed, ledger, seen.plan, seen.at_s, now.monotonic_s, lost_s or {})
 
 
 def _order(member: Member) -> tuple[int, int, str, str]:
@@ -82,13 +84,13 @@ def _order(member: Member) -> tuple[int, int, str, str]:
     return (_ORDER.index(member.life), len(slot), slot, member.id)
 
 
-def names_of(sight: ClusterSight) -> Mapping[str, str]:
+def names_of(sight: ClusterSnapshot) -> Mapping[str, str]:
     """Return unique hostnames to display for engines that would otherwise be shown by URL."""
     often = Counter(e.hostname for e in sight.engines)
     return {e.source: e.hostname for e in sight.engines if "://" in e.source and e.hostname and often[e.hostname] == 1}
 
 
-def hosts_of(sight: ClusterSight) -> Mapping[str, str]:
+def hosts_of(sight: ClusterSnapshot) -> Mapping[str, str]:
     """Return the host of each engine's published ports. A classic Swarm does not report its nodes' addresses."""
     if sight.kind is ClusterKind.CLASSIC:
         return {}
@@ -104,8 +106,8 @@ def _host(endpoint: str) -> str:
 @dataclass(frozen=True, slots=True)
 class _ContainerRows:
     name: str
-    seen: Seen
-    look: Outlook
+    seen: LastReconcile
+    look: Forecast
     found: Mapping[str, Found]
     hosts: Mapping[str, str]
     names: Mapping[str, str]
@@ -131,7 +133,7 @@ class _ContainerRows:
         )
         return with_next(view, self.look.of(member), self.now)
 
-    def missing(self, opening: Opening) -> MemberView:
+    def missing(self, opening: MissingMember) -> MemberView:
         """Build the row of a missing replica. A pending creation supplies its node."""
         entry, ended = opening.entry, self.look.restarts(opening.slot)
         source = entry.source if entry else ""
@@ -176,7 +178,7 @@ class _ContainerRows:
         return ended.message if ended else ""
 
 
-def _lost(sight: ClusterSight, silent_s: Mapping[str, float]) -> tuple[str, ...]:
+def _lost(sight: ClusterSnapshot, silent_s: Mapping[str, float]) -> tuple[str, ...]:
     """Describe the lost engines. Their containers have no rows until they return (W35)."""
     return tuple(
         f"{e.source} is lost: unreachable for {lasting(silent_s.get(e.source, 0.0))}. Its containers are replaced "
@@ -260,13 +262,13 @@ class _TaskRows:
 
     def _is_told(self, task: Task) -> bool:
         """Whether to show the last task of a replica that has no live task."""
-        return task.desired_state != "remove" and (task.state in BY_ITSELF or self._was_stopped(task))
+        return task.desired_state != "remove" and (task.state in EXITED_STATES or self._was_stopped(task))
 
     def _was_stopped(self, task: Task) -> bool:
         """Whether the Swarm stopped the task without replacing it, in a job or under a restart limit (W38)."""
         spec, node = self.workload.spec, self.nodes.get(task.node_id)
         counts = spec.restart.once or (spec.restart.attempts_max and (node is None or may_run(spec, node)))
-        return bool(counts) and task.state in ENDED - BY_ITSELF
+        return bool(counts) and task.state in ENDED - EXITED_STATES
 
     def _row(self, task: Task, others: Sequence[Task]) -> MemberView:
         """Build a task's row. `others` is the replica's task history, five tasks by default.
@@ -274,7 +276,7 @@ class _TaskRows:
         Tasks of another release do not count as restarts or errors.
         """
         node, running = self.nodes.get(task.node_id), task.state == "running"
-        ended = [t for t in others if t.state in BY_ITSELF]
+        ended = [t for t in others if t.state in EXITED_STATES]
         error = error_of(self.workload.spec, task)
         of_release = [t for t in ended if t.template == task.template]
         errors = [e for e in (*(error_of(self.workload.spec, t) for t in of_release), error) if e]
@@ -308,7 +310,7 @@ class _TaskRows:
         if self._was_stopped(task) and not restart.once and self.workload.spec.mode != "global":
             return "replaced together with all other replicas", 0.0
         if task.state in FAILED or self._was_stopped(task) or (task.state == "complete" and not restart.once):
-            return (LEFT_ALONE if restart.once or restart.attempts_max else "replaced by the Swarm"), 0.0
+            return (NOT_REPLACED if restart.once or restart.attempts_max else "replaced by the Swarm"), 0.0
         if task.state == "pending" and task.error:
             return "placed when a node fits", 0.0
         return _NEXT.get(task.state, ""), 0.0

@@ -67,7 +67,7 @@ class Author:
     why: str = ""
 
 
-def found(world: Sequence[SpecDocument], key: Key) -> SpecDocument | None:
+def find_document(world: Sequence[SpecDocument], key: Key) -> SpecDocument | None:
     """Find `key` in a sorted list of documents. Raises RefusedError if its spec is unreadable."""
     place = bisect_left(world, str(key), key=lambda document: str(document.key))
     document = world[place] if place < len(world) and world[place].key == key else None
@@ -76,7 +76,7 @@ def found(world: Sequence[SpecDocument], key: Key) -> SpecDocument | None:
     return document
 
 
-class Catalog:
+class SpecCatalog:
     """The stored specs. Each keeps `history` revisions of its template (W48)."""
 
     def __init__(self, store: Store, history: int) -> None:
@@ -322,7 +322,7 @@ class _PhaseBatch:
     error: BaseException | None = None
 
 
-class Records:
+class RecordRepository:
     """The stored records. Only the leader writes them, so they can be cached.
 
     After a write conflict, the cached record is dropped and the reconcile is retried.
@@ -531,7 +531,7 @@ BATCH = 100
 """Events written concurrently, so that the store can commit them together."""
 
 
-class Journal:
+class EventLog:
     """The last `kept` events. Every reconcile, even a failed one, ends by storing them with `flush`."""
 
     def __init__(self, store: Store, clock: Clock, kept: int) -> None:

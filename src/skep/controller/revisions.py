@@ -47,7 +47,7 @@ def revision_to(document: SpecDocument, generation: int | None, complete: Collec
     return found
 
 
-def complete_ones(record: Record) -> Collection[int]:
+def complete_generations(record: Record) -> Collection[int]:
     """Return the complete generations for `revision_to`. (0,) means that none has completed."""
     return record.complete or ((record.settled,) if record.observed_generation else ())
 
@@ -98,12 +98,12 @@ def failure_action(document: SpecDocument, spec: WorkloadSpec) -> Literal["", "p
     return "" if action is None or action == "continue" else action
 
 
-def never_again(spec: WorkloadSpec) -> WorkloadSpec:
+def pause_on_failure(spec: WorkloadSpec) -> WorkloadSpec:
     """Make the Swarm pause a failed rollback, instead of returning to the template that failed first (W47)."""
     return replace(spec, updating=replace(spec.updating, failure_action="pause"))
 
 
-def told_of(desired: Desired, document: SpecDocument) -> Desired:
+def with_rollback_reason(desired: Desired, document: SpecDocument) -> Desired:
     """Add the reason for an automatic rollback to `desired`, if this generation is one."""
     return replace(desired, undone=document.history[0].why) if is_automatic(document) else desired
 
@@ -234,12 +234,12 @@ def _with(document: SpecDocument, template: bytes) -> SpecDocument:
     return replace(document, spec=to_json(sized_like(spec_of(template), spec_of(document.spec))))
 
 
-def standing_still(desired: Desired, document: SpecDocument, followed: SpecDocument, *, waits: bool = False) -> Desired:
+def apply_pause(desired: Desired, document: SpecDocument, followed: SpecDocument, *, waits: bool = False) -> Desired:
     """Add the pause and rollback state of `document` to `desired`, which was built from `followed`.
 
     `waits`: a request to resolve the image again is pending.
     """
-    pause, desired = document.paused, told_of(desired, document)
+    pause, desired = document.paused, with_rollback_reason(desired, document)
     if pause is None or document.removed:
         return desired
     withheld = waits or followed.spec != document.spec

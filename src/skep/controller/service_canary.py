@@ -7,7 +7,7 @@ can be held back within a service, so the canary runs as a separate service.
 import hashlib
 
 from skep.controller.service_status import error_of
-from skep.model.engine import BY_ITSELF, Task
+from skep.model.engine import EXITED_STATES, Task
 from skep.model.json import JsonObject, object_at
 from skep.model.spec import WorkloadSpec
 from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL
@@ -39,7 +39,7 @@ def verdict(spec: WorkloadSpec, task: Task, *, recreates: bool) -> str | None:
 
     If the task fits no node, a start-first rollout can safely wait for one. A recreated service would be down.
     """
-    if task.state in BY_ITSELF:
+    if task.state in EXITED_STATES:
         return error_of(spec, task) or "the canary failed"
     if task.state == "pending" and task.error:
         return task.error if recreates else ""

@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from skep.model.engine import BY_ITSELF, LIVE, Node, Service, Task
+from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.plan import NoteKind
 from skep.model.spec import WorkloadSpec
 from skep.planner.constraints import is_open, may_run
@@ -91,7 +91,7 @@ STOPPED = "the Swarm stopped it; its node may be drained, down or removed"
 
 
 @dataclass(frozen=True, slots=True)
-class Counted:
+class TaskCounts:
     """Task counts of a service, named as in model.state.Member.
 
     is_through: the tasks match the spec, regardless of Swarm's update state.
@@ -122,14 +122,14 @@ def needs_nodes(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> 
 
 def counted(
     spec: WorkloadSpec, service: Service, tasks: Sequence[Task], nodes: Sequence[Node], wall_s: float = 0.0
-) -> Counted:
+) -> TaskCounts:
     """Count a service's tasks, including exited ones. `nodes` is needed only if `needs_nodes` says so."""
     tasks = _of_this_run(service, tasks, nodes) if spec.mode == "global" and spec.restart.once else tasks
     last = _last(tasks)
     live = {place_of(t) for t in tasks if t.desired_state in LIVE}
     over = [t for place, t in last.items() if place not in live and t.desired_state == "shutdown"]
     given_up = _given_up(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
-    stranded = spec.mode != "global" and any(t.state not in BY_ITSELF for t in given_up)
+    stranded = spec.mode != "global" and any(t.state not in EXITED_STATES for t in given_up)
     running, wanted = sum(t.runs for t in tasks), _wanted(spec, tasks, nodes, len(given_up))
     has_older = any(t.runs and _is_outdated(service, t, last[place_of(t)]) for t in tasks)
     is_left = any(
@@ -137,7 +137,7 @@ def counted(
     )
     ended = _job_results(service, last.values(), nodes) if spec.restart.once else Counter()
     trouble = _trouble(spec, service, tasks, wall_s)
-    return Counted(
+    return TaskCounts(
         running=running,
         wanted=wanted,
         updated=sum(t.runs and _is_updated(service, t) for t in tasks),

@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from skep.controller.service_status import UNDONE, place_of
-from skep.model.engine import BY_ITSELF, LIVE, Service, Task
+from skep.model.engine import EXITED_STATES, LIVE, Service, Task
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import Rolling
@@ -38,7 +38,7 @@ _CRASHED = re.compile(r"non-zero exit \((?!137|143|255)")
 
 def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether a task of the newest template failed during an unfinished rollout."""
-    failed = any(t.template == service.template and t.state in BY_ITSELF for t in tasks)
+    failed = any(t.template == service.template and t.state in EXITED_STATES for t in tasks)
     return failed and (service.update_state in UNDONE | {"updating"} or bool(_older(service, tasks)))
 
 
@@ -61,7 +61,7 @@ def unmonitored(service: Service, tasks: Sequence[Task], accepted_s: float) -> S
 
 def fails_to_start(service: Service, tasks: Sequence[Task], new: Sequence[Task]) -> bool:
     """Whether one of the `new` tasks failed early, and no replica runs without having failed."""
-    failed = any(t.state in BY_ITSELF and t.since_s - t.created_s < STARTED_WITHIN_S for t in new)
+    failed = any(t.state in EXITED_STATES and t.since_s - t.created_s < STARTED_WITHIN_S for t in new)
     return failed and not serves_in_part(service, tasks)
 
 
@@ -124,7 +124,7 @@ def _older(service: Service, tasks: Sequence[Task]) -> list[Task]:
 def serves_in_part(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether some replica runs the newest template and has never failed with it."""
     newest = [[t for t in place if t.template == service.template] for place in _places(tasks)]
-    return any(any(t.runs for t in place) and not any(t.state in BY_ITSELF for t in place) for place in newest)
+    return any(any(t.runs for t in place) and not any(t.state in EXITED_STATES for t in place) for place in newest)
 
 
 def undo_spec(
@@ -170,7 +170,7 @@ def is_restored(service: Service, tasks: Sequence[Task]) -> bool:
 def _is_starting(service: Service, tasks: Sequence[Task]) -> bool:
     """Whether restored replicas are starting, and none has failed."""
     made = [t for t in tasks if t.template == service.template and t.created_s >= service.update_began_s]
-    return any(t.state in _STARTING for t in made) and not any(t.state in BY_ITSELF for t in made)
+    return any(t.state in _STARTING for t in made) and not any(t.state in EXITED_STATES for t in made)
 
 
 def _has_all(service: Service, tasks: Sequence[Task]) -> bool:

@@ -7,20 +7,27 @@ from dataclasses import dataclass, replace
 
 from skep.controller import service_canary, service_status, service_undo
 from skep.controller.backend import Resolved
-from skep.controller.clusters import ClusterBook, Place, Topology, unplaced
-from skep.controller.group_readiness import Surroundings, is_newer
-from skep.controller.image_digests import fixed_on_swarm, is_awaited, is_due, settled_image
-from skep.controller.ownership import Keepers, Owner, taken_over
-from skep.controller.revisions import as_begun, failure_action, is_automatic, never_again, settled_spec, standing_still
-from skep.controller.service_status import Counted, kind_of
+from skep.controller.clusters import ClusterRegistry, Place, Topology, unplaced
+from skep.controller.group_readiness import Readiness, is_newer
+from skep.controller.image_digests import is_awaited, is_due, pin_on_swarm, settled_image
+from skep.controller.ownership import Owner, OwnerProbes, taken_over
+from skep.controller.revisions import (
+    apply_pause,
+    as_begun,
+    failure_action,
+    is_automatic,
+    pause_on_failure,
+    settled_spec,
+)
+from skep.controller.service_status import TaskCounts, kind_of
 from skep.controller.service_undo import SERVED_LABEL
 from skep.model.engine import Service, Task, hosts_for
 from skep.model.errors import (
     BugError,
     ConflictError,
-    MadeAnewError,
     NotFoundError,
     NotReadyError,
+    RecreateRequiredError,
     RejectedError,
     UnavailableError,
 )
@@ -191,24 +198,24 @@ MOVES_POLL_S = 2.0
 """Poll interval while a service waits for machines, secrets, configs or networks."""
 
 
-class SwarmWorkloads:
+class ServiceBackend:
     """Resolves workload specs into the desired state of Swarm services."""
 
     def __init__(
         self,
         topology: Topology,
-        clusters: ClusterBook,
+        clusters: ClusterRegistry,
         secrets: Secrets,
         clock: Clock,
         rng: random.Random,
         controller: str,
         limits: Limits,
-        surroundings: Surroundings,
+        surroundings: Readiness,
         mark_of_login: MarkOfLogin = no_logins,
-        keepers: Keepers | None = None,
+        owner_probes: OwnerProbes | None = None,
     ) -> None:
-        """`keepers` detects services that another running skep manages."""
-        self._surroundings, self._mark_of_login, self._keepers = surroundings, mark_of_login, keepers
+        """`owner_probes` detects services that another running skep manages."""
+        self._surroundings, self._mark_of_login, self._owner_probes = surroundings, mark_of_login, owner_probes
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
         self._timers = Timers()
@@ -227,17 +234,17 @@ class SwarmWorkloads:
         spec = spec_of(document.spec)
         if not isinstance(spec, WorkloadSpec):
             raise BugError(f"{document.key} holds no workload")
-        spec = never_again(spec) if is_automatic(document) else spec
+        spec = pause_on_failure(spec) if is_automatic(document) else spec
         places = self._topology.places(world)
         engine, hold, formed = await self._reach(cluster)
         formed = formed or static
         names, missing = await self._names(spec, engine)
-        keepers = None if document.removed else self._keepers
-        owner = Owner(self._controller, document.uid, frozenset(document.lives), document.generation, keepers)
+        owner_probes = None if document.removed else self._owner_probes
+        owner = Owner(self._controller, document.uid, frozenset(document.lives), document.generation, owner_probes)
         is_taken = document.adopt and not record.settled
         if engine is not None and (is_taken or is_due(asked, record, spec.image)):
             record = await _with_live_image(asked, record, spec, owner, engine)
-        record = await fixed_on_swarm(asked, record, spec.image, engine)
+        record = await pin_on_swarm(asked, record, spec.image, engine)
         image = record.image or spec.image
         formats = () if missing else FORMATS
         rendered = {f: service_spec.render(spec, image, self._controller, names, f) for f in formats}
@@ -265,11 +272,11 @@ class SwarmWorkloads:
         nowhere = "" if is_known else unplaced(cluster, self._topology.names(world))
         hold = refusal or nowhere or hold or missing
         if not hold and 0 <= self._clock.wall_s() - workload.accepted_s < NODES_WAIT_S:
-            hold = await self._surroundings.image_to_come(cluster, spec.image, world)
+            hold = await self._surroundings.pending_image(cluster, spec.image, world)
             hold = hold or await self._awaited_nodes(document, record, engine, cluster, world)
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
         desired = self._desired(document, spec, self._fingerprint(rendered, refusal), refusal, hold or moves)
-        desired = standing_still(desired, asked, document, waits=is_awaited(asked, record))
+        desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
         actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers)
         poll_s = MOVES_POLL_S if moves or missing else None
         return Resolved(desired, record, actuator, cluster, poll_s, refusal=refusal or nowhere)
@@ -389,7 +396,7 @@ class ServiceActuator:
     def __init__(
         self,
         workload: Workload,
-        clusters: ClusterBook,
+        clusters: ClusterRegistry,
         clock: Clock,
         rng: random.Random,
         timers: Timers | None = None,
@@ -508,7 +515,7 @@ class ServiceActuator:
         workload: Workload,
         desired: Desired,
         found: Service,
-        counted: Counted,
+        counted: TaskCounts,
         *,
         interrupted: bool,
         renewed: bool,
@@ -697,7 +704,7 @@ class ServiceActuator:
         workload, engine = self._ready()
         try:
             await engine.update_service(found.id, found.version, spec)
-        except MadeAnewError:
+        except RecreateRequiredError:
             if not workload.owner.owns(found):
                 raise  # Adoption never removes a service.
             await engine.remove_service(found.id)

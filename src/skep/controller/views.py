@@ -5,18 +5,18 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.containers import ContainerActuator
-from skep.controller.reconciler import Seen
+from skep.controller.reconciler import LastReconcile
 from skep.controller.replica_views import Now, outlook_of, with_containers, with_next, with_tasks
 from skep.controller.revisions import paused_by
 from skep.controller.services import ServiceActuator
-from skep.model.engine import ClusterKind, ClusterSight, EngineState
+from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
 from skep.model.errors import SkepError
 from skep.model.plan import ActionKind
 from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
 from skep.model.state import ClusterManager, ClusterState, Condition, ConditionType, Entry, Life, Member, Record
 from skep.model.views import ClusterView, EngineView, KeyView, Listed, MemberView
 from skep.planner.conditions import is_converged, unproven_s
-from skep.planner.forecast import Opening, Outlook
+from skep.planner.forecast import Forecast, MissingMember
 from skep.planner.members import follows_newest
 from skep.planner.messages import explain_entry, explain_note
 from skep.ports import Engines
@@ -25,7 +25,9 @@ from skep.store.documents import SpecDocument, spec_of
 # --- Objects
 
 
-def key_view(document: SpecDocument, record: Record, seen: Seen | None, now: Now, trouble: str = "") -> KeyView:
+def key_view(
+    document: SpecDocument, record: Record, seen: LastReconcile | None, now: Now, trouble: str = ""
+) -> KeyView:
     """Build an object's status from its spec, its record and its last observation, if there is one yet."""
     spec = spec_of(document.spec)
     doing = tuple(explain_entry(document.key.kind, e) for e in record.ledger.entries)
@@ -76,7 +78,7 @@ def _count(spec: GroupSpec | WorkloadSpec) -> int:
     return spec.count if isinstance(spec, WorkloadSpec) else spec.allocation.count
 
 
-def _with_observation(view: KeyView, document: SpecDocument, record: Record, seen: Seen, now: Now) -> KeyView:
+def _with_observation(view: KeyView, document: SpecDocument, record: Record, seen: LastReconcile, now: Now) -> KeyView:
     desired, members = seen.desired, seen.observed.members
     fresh = record.observed_generation >= document.generation == desired.generation
     converged = fresh and not document.removed and is_converged(desired, seen.observed, record.ledger)
@@ -100,7 +102,7 @@ def _with_observation(view: KeyView, document: SpecDocument, record: Record, see
     return _counting_containers(view, seen) if desired.numbered else _counting_tasks(view, seen)
 
 
-def _counting_containers(view: KeyView, seen: Seen) -> KeyView:
+def _counting_containers(view: KeyView, seen: LastReconcile) -> KeyView:
     """Count the running containers, each replica number once (W53)."""
     desired, members = seen.desired, seen.observed.members
     active = [m for m in members if m.life is not Life.DEAD]
@@ -115,7 +117,7 @@ def _counting_containers(view: KeyView, seen: Seen) -> KeyView:
     )
 
 
-def _counting_tasks(view: KeyView, seen: Seen) -> KeyView:
+def _counting_tasks(view: KeyView, seen: LastReconcile) -> KeyView:
     """A workload counts containers, not services (semantics.md W53)."""
     members = seen.observed.members
     running = sum(m.running for m in members)
@@ -129,7 +131,7 @@ def _counting_tasks(view: KeyView, seen: Seen) -> KeyView:
     return replace(counts, outdated=running - updated, members=())
 
 
-def _member_view(kind: Kind, seen: Seen, member: Member, entry: Entry | None, now: Now) -> MemberView:
+def _member_view(kind: Kind, seen: LastReconcile, member: Member, entry: Entry | None, now: Now) -> MemberView:
     return MemberView(
         id=member.id,
         slot=member.slot or "",
@@ -144,7 +146,7 @@ def _member_view(kind: Kind, seen: Seen, member: Member, entry: Entry | None, no
     )
 
 
-async def described(view: KeyView, seen: Seen | None, record: Record, now: Now) -> KeyView:
+async def described(view: KeyView, seen: LastReconcile | None, record: Record, now: Now) -> KeyView:
     """Add a row for each existing or missing replica or machine, with its next step, and a workload's addresses."""
     if seen is None:
         return view
@@ -155,7 +157,7 @@ async def described(view: KeyView, seen: Seen | None, record: Record, now: Now) 
     return _with_machines(view, seen, record, now)
 
 
-def _with_machines(view: KeyView, seen: Seen, record: Record, now: Now) -> KeyView:
+def _with_machines(view: KeyView, seen: LastReconcile, record: Record, now: Now) -> KeyView:
     """Add each machine's next step, and a row for each missing machine."""
     look = outlook_of(seen, record.ledger, now)
     rows = zip(view.members, seen.observed.members, strict=True)
@@ -163,14 +165,14 @@ def _with_machines(view: KeyView, seen: Seen, record: Record, now: Now) -> KeyVi
     return replace(view, members=(*there, *(_opening_view(view, opening, now) for opening in look.openings)))
 
 
-def _with_outlook(row: MemberView, member: Member, look: Outlook, record: Record, now: Now) -> MemberView:
+def _with_outlook(row: MemberView, member: Member, look: Forecast, record: Record, now: Now) -> MemberView:
     failures = [f for f in record.ledger.failures if f.subject == member.id and f.count]
     restarts = sum(f.count for f in failures if f.kind is ActionKind.START)
     told = replace(row, restarts=restarts, last_error=next((f.message for f in failures if f.message), ""))
     return with_next(told, look.of(member), now)
 
 
-def _opening_view(view: KeyView, opening: Opening, now: Now) -> MemberView:
+def _opening_view(view: KeyView, opening: MissingMember, now: Now) -> MemberView:
     row = MemberView(id="", slot=opening.slot, life="creating" if opening.entry else "missing", health="unknown")
     doing = explain_entry(Kind(view.kind), opening.entry) if opening.entry else ""
     return with_next(replace(row, doing=doing), opening.next, now)
@@ -192,7 +194,7 @@ class _Entry:
     at_s: float | None = None
 
 
-class Board:
+class ViewCache:
     """Caches status views, which are polled often and change rarely.
 
     `make` returns a document's view and the monotonic time of its observation, if any.
@@ -261,7 +263,7 @@ ANSWER_S = 3.0
 """Timeout for each manager when listing clusters."""
 
 
-def static_view(sight: ClusterSight) -> ClusterView:
+def static_view(sight: ClusterSnapshot) -> ClusterView:
     """Build the view of a cluster defined in the settings."""
     engines = tuple(_engine_view(e) for e in sight.engines)
     return ClusterView(sight.name, sight.kind.value, SETTINGS, engines, sight.partitioned)

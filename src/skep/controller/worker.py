@@ -13,9 +13,9 @@ from dataclasses import dataclass
 
 import structlog
 
-from skep.controller.reconciler import Reconciler, Turn
-from skep.controller.repository import Catalog
-from skep.controller.views import Board
+from skep.controller.reconciler import Reconciler, ReconcileResult
+from skep.controller.repository import SpecCatalog
+from skep.controller.views import ViewCache
 from skep.model.errors import BugError, SkepError, StaleTermError
 from skep.model.spec import Key, Kind
 from skep.ports import Clock
@@ -91,18 +91,18 @@ class _Worker:
     task: asyncio.Task[None]
 
 
-class Controller:
+class WorkerPool:
     """Runs the workers for all groups, or for all workloads."""
 
     def __init__(
         self,
         kind: Kind,
         reconciler: Reconciler,
-        catalog: Catalog,
+        catalog: SpecCatalog,
         clock: Clock,
         rng: random.Random,
         resync_s: float,
-        view_cache: Board,
+        view_cache: ViewCache,
     ) -> None:
         self._kind, self._reconciler, self._catalog = kind, reconciler, catalog
         self._clock, self._rng, self._resync_s = clock, rng, resync_s
@@ -160,7 +160,7 @@ class Controller:
             else:
                 await self._wait(woken, turn.recheck_after_s)
 
-    def _update_view(self, key: Key, turn: Turn) -> None:
+    def _update_view(self, key: Key, turn: ReconcileResult) -> None:
         if turn.over:
             self._view_cache.gone(key)
         elif turn.rested:
@@ -168,7 +168,7 @@ class Controller:
         else:
             self._view_cache.changed(key)
 
-    async def _reconcile(self, key: Key, errors: int) -> tuple[Turn, int]:
+    async def _reconcile(self, key: Key, errors: int) -> tuple[ReconcileResult, int]:
         """Reconcile once. Returns the result and the number of consecutive errors, which sets the back-off."""
         try:
             return await self._reconciler.reconcile(key), 0
@@ -181,7 +181,7 @@ class Controller:
         except Exception:
             log.exception("reconcile failed with an unexpected error", key=str(key))
         delay_s = min(ERROR_BASE_S * 2.0**errors, ERROR_CAP_S)
-        return Turn(max(delay_s, self._retries.delay_s())), min(errors + 1, 30)
+        return ReconcileResult(max(delay_s, self._retries.delay_s())), min(errors + 1, 30)
 
     async def _wait(self, woken: asyncio.Event, seconds: float) -> None:
         """Wait for a wake-up, at most `seconds`."""

@@ -5,14 +5,14 @@ from dataclasses import replace
 
 from skep.controller.backend import Resolved
 from skep.controller.clusters import Topology
-from skep.controller.container_workloads import ContainerLevel
-from skep.controller.engines import EngineBook
-from skep.controller.services import SwarmWorkloads, is_reached
-from skep.model.engine import ClusterKind, ClusterSight
+from skep.controller.container_workloads import ContainerBackend
+from skep.controller.engines import StaticClusters
+from skep.controller.services import ServiceBackend, is_reached
+from skep.model.engine import ClusterKind, ClusterSnapshot
 from skep.model.errors import NotReadyError
 from skep.model.spec import WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Life, Member, Observed, Record
-from skep.planner.conditions import is_over
+from skep.planner.conditions import is_deletion_done
 from skep.planner.container_spec import endpoint_refusal
 from skep.ports import Advance
 from skep.store.documents import SpecDocument, spec_of
@@ -25,11 +25,11 @@ LEFT_POLL_S = 1.0
 """Polling interval while a workload waits for its predecessor's deletion. No event reports that."""
 
 
-class Workloads:
-    """Implements `Level` by delegating each workload according to its cluster's kind."""
+class WorkloadBackend:
+    """Implements `Backend` by delegating each workload according to its cluster's kind."""
 
     def __init__(
-        self, topology: Topology, book: EngineBook, services: SwarmWorkloads, containers: ContainerLevel
+        self, topology: Topology, book: StaticClusters, services: ServiceBackend, containers: ContainerBackend
     ) -> None:
         self._topology, self._book = topology, book
         self._services, self._containers = services, containers
@@ -61,7 +61,7 @@ class Workloads:
         desired = replace(resolved.desired, withheld=True)
         resolved = replace(resolved, desired=desired, poll_s=LEFT_POLL_S)
         seen = await resolved.actuator.observe(resolved.desired)
-        if is_over(seen, record.ledger):
+        if is_deletion_done(seen, record.ledger):
             return None
         if _can_be_removed(seen) or (record.ledger.entries and EVERYTHING not in seen.silent):
             return resolved
@@ -80,7 +80,7 @@ class Workloads:
         return await self._services_of(document, record, world, cluster)
 
     async def _on_static(
-        self, document: SpecDocument, record: Record, world: Sequence[SpecDocument], sight: ClusterSight
+        self, document: SpecDocument, record: Record, world: Sequence[SpecDocument], sight: ClusterSnapshot
     ) -> Resolved:
         kind = ClusterKind(record.made_on) if record.made_on else sight.kind
         refusal = endpoint_refusal(sight.kind, sight.name, sight.engines) or _changed(kind, sight)
@@ -134,7 +134,7 @@ def _elsewhere(record: Record, wanted: str) -> str:
     )
 
 
-def _changed(kind: ClusterKind, sight: ClusterSight) -> str:
+def _changed(kind: ClusterKind, sight: ClusterSnapshot) -> str:
     """Report a change of the cluster's kind, or return ""."""
     if kind is sight.kind or sight.kind is ClusterKind.UNKNOWN:
         return ""
@@ -168,12 +168,12 @@ def _waiting_for_predecessor(document: SpecDocument, record: Record, seen: Obser
     )
 
 
-def _silence(sight: ClusterSight) -> str:
+def _silence(sight: ClusterSnapshot) -> str:
     errors = "; ".join(e.error for e in sight.engines if e.error)
     return f"no engine of cluster {sight.name} has answered yet" + (f": {errors}" if errors else "")
 
 
-def _was_left(sight: ClusterSight) -> bool:
+def _was_left(sight: ClusterSnapshot) -> bool:
     """Whether all former managers are now plain Engines, so that the Swarm's services are gone."""
     return sight.kind in CONTAINERS and all(e.answers for e in sight.engines)
 

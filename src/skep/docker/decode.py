@@ -280,7 +280,7 @@ def read_event(value: bytes) -> EngineEvent:
     return EngineEvent(event.type, event.action, event.actor.id, event.actor.attributes or {})
 
 
-def is_wanted(event: EngineEvent, filters: Mapping[str, Sequence[str]]) -> bool:
+def matches_filters(event: EngineEvent, filters: Mapping[str, Sequence[str]]) -> bool:
     """Whether the event matches the type, event and label filters, by the engine's rules."""
     labels = event.attributes
     facts = {

@@ -449,7 +449,7 @@ class DockerEngine(ServiceCalls, SwarmCalls, ImageCalls):
             yield EngineEvent("skep", "subscribed", "", {})
             async for value in json_values(chunks):
                 event = decode.read_event(value)
-                if not self._http.classic or decode.is_wanted(event, filters):
+                if not self._http.classic or decode.matches_filters(event, filters):
                     yield event
         raise UnavailableError(f"could not {what} on {self.endpoint}: the stream ended")
 

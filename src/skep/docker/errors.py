@@ -5,9 +5,9 @@ from collections.abc import Callable
 
 from skep.model.errors import (
     ConflictError,
-    MadeAnewError,
     NoImageError,
     NotFoundError,
+    RecreateRequiredError,
     RejectedError,
     SkepError,
     SpecRefusedError,
@@ -111,7 +111,7 @@ def start_kind(status: int, message: str) -> type[SkepError]:
 def service_kind(status: int, message: str) -> type[SkepError]:
     """Classifies a rejected service spec: permanent, unless a cluster resource is missing or in use."""
     if _MODE_CHANGE in message:
-        return MadeAnewError
+        return RecreateRequiredError
     kind = answer_kind(status, message)
     return SpecRefusedError if kind is RejectedError and not _contains(message, _TEMPORARY) else kind
 

@@ -35,7 +35,7 @@ class Credentials:
     complaint: str = ""
 
 
-NOBODY = Credentials()
+ANONYMOUS = Credentials()
 
 
 def registry_of(image: str) -> str:
@@ -48,20 +48,20 @@ def registry_of(image: str) -> str:
 async def credentials(folder: Path | None, image: str) -> Credentials:
     """The credentials for an image's registry. Never raises, because an anonymous pull may work."""
     if folder is None:
-        return NOBODY
+        return ANONYMOUS
     registry, config = registry_of(image), folder / "config.json"
     try:
         settings = json.loads(config.read_bytes())
         helper = _helper(settings, registry)
         found = await _run_helper(helper, registry) if helper else _stored(settings, registry)
     except FileNotFoundError:
-        return NOBODY
+        return ANONYMOUS
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
         # Report only the error type: its message could quote secrets from the file.
         return Credentials(complaint=f"docker's settings in {config} could not be read ({type(error).__name__})")
     except _HelperError as error:
         return Credentials(complaint=str(error))
-    return Credentials(_header(found)) if found else NOBODY
+    return Credentials(_header(found)) if found else ANONYMOUS
 
 
 class Logins:

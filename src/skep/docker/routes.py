@@ -19,7 +19,7 @@ from aiohttp.client_exceptions import UnixClientConnectorError
 
 from skep.docker.errors import UnreachableError
 from skep.docker.tls import RenewingContext, hung_up_fault, tls_fault
-from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, SshConnector, TunnelConnector, parts_of
+from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, SshConnector, TunnelConnector, split_exec_endpoint
 from skep.docker.tunnels import SCHEME as EXEC
 from skep.model.engine import TlsFiles
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
@@ -44,7 +44,7 @@ def docker_folder(environ: Mapping[str, str], home: Path) -> Path:
     return Path(environ["DOCKER_CONFIG"]) if environ.get("DOCKER_CONFIG") else home / ".docker"
 
 
-def may_be_there(path: Path) -> bool:
+def may_exist(path: Path) -> bool:
     """Also true if a parent directory is inaccessible, so that reading the file reports the error."""
     try:
         return path.exists()
@@ -60,9 +60,7 @@ def read_context(folder: Path, name: str) -> DockerContext:
     meta = folder / "contexts" / "meta" / digest / "meta.json"
     endpoint = _endpoint(meta, name)
     files = folder / "contexts" / "tls" / digest / "docker"
-    ca, cert, key = (
-        str(files / part) if may_be_there(files / part) else "" for part in ("ca.pem", "cert.pem", "key.pem")
-    )
+    ca, cert, key = (str(files / part) if may_exist(files / part) else "" for part in ("ca.pem", "cert.pem", "key.pem"))
     skip = endpoint.get("SkipTLSVerify") is True
     return DockerContext(
         str(endpoint["Host"]), TlsFiles(ca, cert, key, not skip) if ca or cert or key or skip else None
@@ -164,7 +162,7 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
 def check_endpoint(endpoint: str) -> None:
     """Raises InvalidError for an unsupported endpoint. Does not connect."""
     if endpoint.startswith(EXEC):
-        check_endpoint(parts_of(endpoint)[1])
+        check_endpoint(split_exec_endpoint(endpoint)[1])
         return
     if fault := endpoint_fault(endpoint):
         raise InvalidError([Fault(f"engine {without_password(endpoint)!r}: {fault}")])
@@ -173,7 +171,7 @@ def check_endpoint(endpoint: str) -> None:
 def open_route(endpoint: str, access: Access) -> Route:
     """Opens a pool on the running loop for an endpoint that passed `check_endpoint`. Raises UnreachableError."""
     if endpoint.startswith(EXEC):
-        container, outer = parts_of(endpoint)
+        container, outer = split_exec_endpoint(endpoint)
         return Route("http://docker", ExecConnector(container, lambda: open_route(outer, access)))
     scheme, _, rest = endpoint.partition("://")
     if scheme == "context":
@@ -198,7 +196,7 @@ def _by_context(name: str, access: Access) -> Route:
     return open_route(context.host, Access({context.host: context.tls} if context.tls else {}, None, access.ssh))
 
 
-def alive_socket(address: AddrInfoType) -> socket.socket:
+def keepalive_socket(address: AddrInfoType) -> socket.socket:
     """A socket with TCP keepalive. It detects a dead peer within 30 s; an idle event stream would never notice."""
     family, type_, protocol, *_ = address
     made = socket.socket(family, type_, protocol)
@@ -215,12 +213,12 @@ def _by_address(endpoint: str, files: TlsFiles | None) -> Route:
     host = f"[{parts.hostname}]" if ":" in (parts.hostname or "") else parts.hostname
     if parts.scheme == "http" or (parts.scheme == "tcp" and files is None):
         return Route(
-            f"http://{host}:{parts.port or PLAIN_PORT}", aiohttp.TCPConnector(limit=0, socket_factory=alive_socket)
+            f"http://{host}:{parts.port or PLAIN_PORT}", aiohttp.TCPConnector(limit=0, socket_factory=keepalive_socket)
         )
     files = files or TlsFiles()
     return Route(
         f"https://{host}:{parts.port or TLS_PORT}",
-        aiohttp.TCPConnector(limit=0, ssl=RenewingContext(files), socket_factory=alive_socket),
+        aiohttp.TCPConnector(limit=0, ssl=RenewingContext(files), socket_factory=keepalive_socket),
         files,
     )
 
@@ -301,7 +299,7 @@ def host_tls(environ: Mapping[str, str], home: Path) -> TlsFiles | None:
     given = environ.get("DOCKER_CERT_PATH", "")
     folder = Path(given) if given else docker_folder(environ, home)
     names = ("ca.pem", "cert.pem", "key.pem")
-    ca, cert, key = (str(folder / name) if given or may_be_there(folder / name) else "" for name in names)
+    ca, cert, key = (str(folder / name) if given or may_exist(folder / name) else "" for name in names)
     return TlsFiles(ca if verify else "", cert, key, verify)
 
 

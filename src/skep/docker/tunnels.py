@@ -155,7 +155,7 @@ CHUNK = 64 * 1024
 _OUTER_UNREACHABLE = "the container's host engine does not answer"
 
 
-def parts_of(endpoint: str) -> tuple[str, str]:
+def split_exec_endpoint(endpoint: str) -> tuple[str, str]:
     """The container and the outer endpoint. Raises InvalidError if either is missing."""
     container, _, outer = endpoint.removeprefix(SCHEME).partition("/")
     if not container or not outer:

@@ -6,8 +6,8 @@ No call holds a lock or waits for another group's plugins (infrakit-compat.md 3.
 from collections.abc import Awaitable, Sequence
 from dataclasses import dataclass
 
-from skep.controller.control_plane import Core
-from skep.controller.group_readiness import Standing
+from skep.controller.control_plane import ControlPlane
+from skep.controller.group_readiness import KeyState
 from skep.controller.machine_identity import GROUP_TAG, fingerprint, made_of
 from skep.infrakit.codec import allocation_to_wire
 from skep.model.errors import (
@@ -251,7 +251,7 @@ ASKER = "InfraKit's group interface"
 class CommittedGroups:
     """Implements ports.GroupPlugin."""
 
-    def __init__(self, core: Core, plugins: Plugins, clock: Clock) -> None:
+    def __init__(self, core: ControlPlane, plugins: Plugins, clock: Clock) -> None:
         self._core, self._plugins, self._clock = core, plugins, clock
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
@@ -354,7 +354,7 @@ class _DestroyWatch:
     generation: int
     well_s: float
 
-    def look(self, standing: Standing, now_s: float) -> None:
+    def look(self, standing: KeyState, now_s: float) -> None:
         """Raises UnavailableError if the plugins stay unreachable, and RejectedError if every remaining machine failed
         to be destroyed. The controller keeps retrying in both cases."""
         seen = standing.seen
@@ -368,7 +368,7 @@ class _DestroyWatch:
             _refuse_if_stuck(self.group, standing, [m.id for m in seen.observed.members])
 
 
-def _last_error(standing: Standing) -> str:
+def _last_error(standing: KeyState) -> str:
     """The unresolved error with the latest retry time (infrakit-compat.md 7 #4)."""
     failures = [f for f in standing.record.ledger.failures if f.message]
     if standing.trouble or not failures:
@@ -377,7 +377,7 @@ def _last_error(standing: Standing) -> str:
     return f"{last.subject}: {last.message}" if last.subject else last.message
 
 
-def _refuse_if_stuck(group: str, standing: Standing, left: Sequence[str]) -> None:
+def _refuse_if_stuck(group: str, standing: KeyState, left: Sequence[str]) -> None:
     failures = standing.record.ledger.failures
     failed = {f.subject: f.message for f in failures if f.kind in REMOVALS and f.count}
     if not left or not all(member in failed for member in left):

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from skep.files import LOCK_WAIT_S, alone_in
+from skep.files import LOCK_WAIT_S, lock_folder
 from skep.infrakit.ports import NO_KEYS, GroupDocument, LeaderStatus, StoredGroup
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError, UnavailableError
 from skep.model.json import NULL, RawJson
@@ -206,7 +206,7 @@ class FileGroupStore:
     def _change(self, edit: Callable[[GroupDocument], GroupDocument]) -> GroupDocument:
         try:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with alone_in(self._path.parent, self._lock_wait_s):
+            with lock_folder(self._path.parent, self._lock_wait_s):
                 before = self._load()
                 after = edit(before)
                 if after != before:

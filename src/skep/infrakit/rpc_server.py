@@ -18,7 +18,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.errors import Problem
-from skep.api.server import Patience, PeerProtocol, listen_unix, removed_at_exit, serve_on
+from skep.api.server import PeerProtocol, ServerTimeouts, listen_unix, removed_at_exit, serve_on
 from skep.infrakit import calls
 from skep.infrakit.calls import Interface, hello_result, implements_result, read_nothing, types_result
 from skep.infrakit.codec import INVALID_REQUEST, SERVER_ERROR, Refusal, Request, decode_request, error, result
@@ -381,7 +381,7 @@ def group_methods(plugin: GroupPlugin) -> Service:
 
 # --- The plugin's socket (infrakit-compat.md 1.5, 2.1)
 
-PATIENCE = Patience(idle_s=3600, grace_s=10)
+PATIENCE = ServerTimeouts(idle_s=3600, grace_s=10)
 """Go clients poll over long-lived connections. The grace period is the same as InfraKit's."""
 
 
@@ -429,13 +429,15 @@ def plugin_socket(name: str, folder: Path) -> Iterator[socket.socket]:
         yield listener
 
 
-async def answer_on(listener: socket.socket, app: ASGIApp, stop: asyncio.Event, patience: Patience = PATIENCE) -> None:
+async def answer_on(
+    listener: socket.socket, app: ASGIApp, stop: asyncio.Event, patience: ServerTimeouts = PATIENCE
+) -> None:
     """Serves until `stop`, then gives running calls a grace period."""
     await serve_on(listener, app, PluginProtocol, patience, stop)
 
 
 async def serve_plugin(
-    name: str, app: ASGIApp, folder: Path, stop: asyncio.Event, patience: Patience = PATIENCE
+    name: str, app: ASGIApp, folder: Path, stop: asyncio.Event, patience: ServerTimeouts = PATIENCE
 ) -> None:
     """Opens the plugin's socket and serves until `stop`."""
     with plugin_socket(name, folder) as listener:

@@ -101,7 +101,7 @@ class Service:
     placement: str = ""
 
 
-BY_ITSELF = frozenset({"complete", "failed", "rejected"})
+EXITED_STATES = frozenset({"complete", "failed", "rejected"})
 """States of tasks that ended without being stopped."""
 
 LIVE = frozenset({"running", "ready"})
@@ -285,7 +285,7 @@ class EngineState:
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterSight:
+class ClusterSnapshot:
     """The known state of a cluster from the settings. `partitioned`: a network partition is suspected (W36)."""
 
     name: str

@@ -70,7 +70,7 @@ class SpecRefusedError(RejectedError):
     """The cluster will never accept this spec. Carries the cluster's message. Nothing was changed."""
 
 
-class MadeAnewError(SpecRefusedError):
+class RecreateRequiredError(SpecRefusedError):
     """The cluster accepts this spec only for a new object: remove the old one first. Nothing was changed."""
 
 

@@ -17,7 +17,7 @@ from skep.model.state import (
     Progress,
 )
 from skep.planner import members
-from skep.planner.members import LASTING_MAX_S, Census, is_count, proven_s, take
+from skep.planner.members import LASTING_MAX_S, Census, is_exit_count, proven_s, take
 from skep.planner.messages import UNSEEN, explain_note, explain_retry
 
 _NOTED = {
@@ -79,7 +79,7 @@ def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
     )
 
 
-def is_over(observed: Observed, ledger: Ledger) -> bool:
+def is_deletion_done(observed: Observed, ledger: Ledger) -> bool:
     """Whether a deletion has finished. Lost and unlisted sources may still hold members (W35)."""
     return (
         observed.complete
@@ -195,7 +195,7 @@ def _is_reported_elsewhere(desired: Desired, ledger: Ledger, failure: Failure) -
     if failure.refused:
         return True
     if failure.kind is not ActionKind.CREATE or not desired.numbered or not failure.subject:
-        return is_count(failure)
+        return is_exit_count(failure)
     if failure.pull:
         return True
     asked = {e.source for e in ledger.entries if e.kind is ActionKind.CREATE}
@@ -221,7 +221,7 @@ def _from_notes(plan: Plan, ahead_s: float) -> list[Condition]:
 # --- Rollout progress
 
 
-def advanced(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Progress | None:
+def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Progress | None:
     """The progress to store after this observation. Each generation starts from zero.
 
     A hold, a pause or a deletion resets the deadline (W49). Completion is recorded even during a hold or a pause.

@@ -240,7 +240,7 @@ def _is_engine_label(key: str) -> bool:
     return key.lower().startswith(ENGINE_LABEL)
 
 
-def room_to_roll(size: int, engines: int, one_each: bool, updating: Rolling) -> tuple[int, int]:
+def rollout_limits(size: int, engines: int, one_each: bool, updating: Rolling) -> tuple[int, int]:
     """A rollout's surge and unavailable limits, never both 0 (W41).
 
     `engines` counts the eligible engines. With `one_each`, the surge is limited to the free ones.
@@ -424,7 +424,7 @@ _HOST_FIELDS = (
 _DEFAULT_NETWORKS = ("", "default", "bridge")
 
 
-def is_like(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
+def matches_body(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
     """Whether `live`, a response of GET /containers/ID/json, was created from the body `ours`.
 
     Used when the fingerprint cannot be checked because its key was lost with the state. The defaults of `image`, the

@@ -15,8 +15,8 @@ from skep.planner.health import is_unhealthy_too_long, replaced_in_s
 from skep.planner.members import (
     ENDED,
     Census,
-    is_count,
     is_current,
+    is_exit_count,
     is_from_failed_rollout,
     last_exited,
     proven_s,
@@ -28,7 +28,7 @@ from skep.planner.planner import taken_slots
 from skep.planner.replicas import candidates, settled_candidates
 from skep.planner.restarts import is_exhausted
 
-LEFT_ALONE = "not replaced until you change the spec or use skep workload retry"
+NOT_REPLACED = "not replaced until you change the spec or use skep workload retry"
 UNTIL_RESUMED = "kept until the rollout is resumed"
 KEPT = "kept for its logs"
 
@@ -46,7 +46,7 @@ class Next:
 
 
 @dataclass(frozen=True, slots=True)
-class Opening:
+class MissingMember:
     """A missing member. `entry` is its creation, if that has started."""
 
     slot: str
@@ -55,7 +55,7 @@ class Opening:
 
 
 @dataclass(frozen=True)
-class Outlook:
+class Forecast:
     """The forecast from one observation, taken at `look_s` and read at `now_s`, both on the planner's clock.
 
     `lost_s` gives the time at which each unreachable source will count as lost.
@@ -91,17 +91,17 @@ class Outlook:
         return self._entries.get(member.id) or self._entries.get(member.request)
 
     @cached_property
-    def openings(self) -> tuple[Opening, ...]:
+    def openings(self) -> tuple[MissingMember, ...]:
         """Missing members and the rollout's next surge; empty if the listing failed. Cattle have empty slots."""
         if EVERYTHING in self.observed.silent or self.desired.in_place:
             return ()
-        begun = [Opening(e.slot or "", self._again(e), e) for e in self._census.creating]
-        return (*begun, *(Opening(slot, self._opened(slot)) for slot in self._empty()))
+        begun = [MissingMember(e.slot or "", self._again(e), e) for e in self._census.creating]
+        return (*begun, *(MissingMember(slot, self._opened(slot)) for slot in self._empty()))
 
     def restarts(self, slot: str | None) -> Failure | None:
         """A numbered slot's count of consecutive exits, with the last message (W30)."""
         failure = self._census.failure(slot or "", ActionKind.START)
-        return failure if failure is not None and is_count(failure) and failure.count else None
+        return failure if failure is not None and is_exit_count(failure) and failure.count else None
 
     # --- Shared by containers and machines
 
@@ -215,7 +215,7 @@ class Outlook:
         if self.observed.unlisted:
             return Next(f"waits for the container list of {_names(self.observed.unlisted)}", error=why)
         if ended is not None and is_exhausted(self.desired, ended):
-            return Next(LEFT_ALONE, error=why)
+            return Next(NOT_REPLACED, error=why)
         if ended is not None and ended.retry_s > self.now_s:
             return Next("replaced", ended.retry_s, why)
         if refused is not None and refused.retry_s > self.now_s and (refused.settled or not kept):
@@ -285,7 +285,7 @@ class Outlook:
     def _occupied(self) -> frozenset[str | None]:
         return frozenset({m.slot for m in self._census.staying} | {e.slot for e in self._census.creating})
 
-    def is_told_by_the_dead(self, opening: Opening) -> bool:
+    def is_shown_on_exited_row(self, opening: MissingMember) -> bool:
         """Whether the row of the slot's last exited container already shows the next step."""
         return opening.entry is None and bool(opening.slot) and opening.slot in self._last_exited
 

@@ -129,7 +129,7 @@ class _Since:
     at_s: float
 
 
-class Sickness:
+class HealthTimers:
     """Tracks how long members have been healthy or unhealthy. A restart resets the timers, which only delays
     actions."""
 

@@ -277,7 +277,7 @@ def is_own_machine(desired: Desired, member: Member) -> bool:
     return bool(desired.own) and member.slot == desired.own and member.life is Life.RUNNING
 
 
-def is_count(failure: Failure) -> bool:
+def is_exit_count(failure: Failure) -> bool:
     """Whether this failure is a slot's exit count rather than a failed action."""
     return failure.kind is ActionKind.START and bool(failure.counted)
 
@@ -394,4 +394,4 @@ def _duplicates(census: Census) -> Mapping[str, int]:
 
 
 def _restarts(census: Census) -> Mapping[str | None, int]:
-    return {f.subject: f.count for f in census.ledger.failures if is_count(f)}
+    return {f.subject: f.count for f in census.ledger.failures if is_exit_count(f)}

@@ -220,14 +220,14 @@ _ACTION_NOUNS = {
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class EventText:
     """The reason (Failed, Ended, Available, …) and the message of an event."""
 
     reason: str
     message: str
 
 
-def news(before: Record, after: Record, *, numbered: bool, now_s: float) -> tuple[News, ...]:
+def events_between(before: Record, after: Record, *, numbered: bool, now_s: float) -> tuple[EventText, ...]:
     """The events between two records of an object. `now_s` is on the ledger's clock.
 
     Each of these is reported once: a counted failure, a change of Available, a stalled, failed or refused rollout.
@@ -240,29 +240,29 @@ def news(before: Record, after: Record, *, numbered: bool, now_s: float) -> tupl
     )
 
 
-def _failures(before: Record, after: Record, numbered: bool, now_s: float) -> Iterator[News]:
+def _failures(before: Record, after: Record, numbered: bool, now_s: float) -> Iterator[EventText]:
     counted = {(f.subject, f.kind, f.pull): f.count for f in before.ledger.failures}
     for failure in after.ledger.failures:
         if failure.message and failure.count > counted.get((failure.subject, failure.kind, failure.pull), 0):
             yield _failure_event(after.key.kind, failure, numbered, now_s)
 
 
-def _failure_event(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> News:
+def _failure_event(kind: Kind, failure: Failure, numbered: bool, now_s: float) -> EventText:
     if failure.pull:
         told = without_source(failure.subject, failure.message)
-        return News("Failed", f"pull on {failure.subject}: {told}; {_next(failure, now_s)}")
+        return EventText("Failed", f"pull on {failure.subject}: {told}; {_next(failure, now_s)}")
     return _ended(failure, now_s) if numbered and failure.counted else _failed(kind, failure, now_s)
 
 
-def _ended(failure: Failure, now_s: float) -> News:
+def _ended(failure: Failure, now_s: float) -> EventText:
     if failure.kind is not ActionKind.START:
-        return News("Failed", f"creation on {failure.subject}: {failure.message}")
+        return EventText("Failed", f"creation on {failure.subject}: {failure.message}")
     times = f" ({failure.count} times in a row)" if failure.count > 1 else ""
-    return News("Ended", f"container {failure.subject}: {failure.message}{times}; {_next(failure, now_s)}")
+    return EventText("Ended", f"container {failure.subject}: {failure.message}{times}; {_next(failure, now_s)}")
 
 
-def _failed(kind: Kind, failure: Failure, now_s: float) -> News:
-    return News(
+def _failed(kind: Kind, failure: Failure, now_s: float) -> EventText:
+    return EventText(
         "Failed", f"{_ACTION_NOUNS[failure.kind]}{_of(kind, failure)}: {failure.message}; {_next(failure, now_s)}"
     )
 
@@ -281,7 +281,7 @@ def _next(failure: Failure, now_s: float) -> str:
     return f"retrying in {seconds:.0f} s" if seconds >= 1 else "retrying now"
 
 
-def _available(before: Record, after: Record) -> Iterator[News]:
+def _available(before: Record, after: Record) -> Iterator[EventText]:
     was = next((c for c in before.conditions if c.type is ConditionType.AVAILABLE), None)
     now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)
     if was is not None and now is not None and was.status != now.status:
@@ -291,23 +291,23 @@ def _available(before: Record, after: Record) -> Iterator[News]:
             if now.message == UNSEEN
             else f"{now.message} {'known to be available' if away else 'available'}"
         )
-        yield News("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)
+        yield EventText("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)
 
 
-def _given_up(before: Record, after: Record) -> Iterator[News]:
+def _given_up(before: Record, after: Record) -> Iterator[EventText]:
     """Report a stalled or failed rollout (W46)."""
     news = {NoteKind.PROGRESS_DEADLINE_EXCEEDED.value, NoteKind.REVISION_FAILED.value} - {
         c.reason for c in before.conditions
     }
-    yield from (News(c.reason, c.message) for c in after.conditions if c.reason in news)
+    yield from (EventText(c.reason, c.message) for c in after.conditions if c.reason in news)
 
 
-def _refused(before: Record, after: Record) -> Iterator[News]:
+def _refused(before: Record, after: Record) -> Iterator[EventText]:
     """Report a refused rollout, once for each generation."""
     is_told = any(c.type is ConditionType.ROLL_REFUSED for c in before.conditions)
     if not is_told or before.observed_generation != after.observed_generation:
         refused = (c for c in after.conditions if c.type is ConditionType.ROLL_REFUSED)
-        yield from (News(NoteKind.ROLL_REFUSED.value, c.message) for c in refused)
+        yield from (EventText(NoteKind.ROLL_REFUSED.value, c.message) for c in refused)
 
 
 # --- Rollout pace, for `skep plan`
@@ -315,7 +315,7 @@ def _refused(before: Record, after: Record) -> Iterator[News]:
 NO_HEALTH_CHECK = "without a HealthCheck "
 """Prefix for the case that Swarm cannot tell when a replica is ready."""
 
-MADE_ANEW = (
+RECREATED = (
     "a Swarm can't change the Mode of a service: the service is removed and created again, and is unavailable until "
     "the new replicas run"
 )

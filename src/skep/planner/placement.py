@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 
 from skep.model.plan import ActionKind
 from skep.model.state import Desired, Entry, Failure, Ledger, Member, Observed, Phase, Setbacks
-from skep.planner.members import ENDED, Census, is_count, is_current, is_settled
+from skep.planner.members import ENDED, Census, is_current, is_exit_count, is_settled
 
 TIMES_MAX = 5
 """A source with this many failures within WITHIN_S is chosen last (W34)."""
@@ -29,12 +29,12 @@ def failing(ledger: Ledger, now_s: float) -> frozenset[str]:
 
 def ended_on(before: Iterable[Failure], after: Iterable[Failure], by_id: Mapping[str, Member]) -> list[str]:
     """The source of each exit that is counted in `after` but not in `before`."""
-    known = {f.subject: f.counted for f in before if is_count(f)}
-    new = [f.counted for f in after if is_count(f) and f.count and known.get(f.subject) != f.counted]
+    known = {f.subject: f.counted for f in before if is_exit_count(f)}
+    new = [f.counted for f in after if is_exit_count(f) and f.count and known.get(f.subject) != f.counted]
     return [by_id[member].source for member in new if member in by_id]
 
 
-def noted(
+def record_setbacks(
     known: Iterable[Setbacks], failed: Iterable[str], sources: Iterable[str], now_s: float
 ) -> tuple[Setbacks, ...]:
     """Add a failure for each source in `failed`. Keep only the `sources` with recent failures."""
@@ -153,5 +153,5 @@ def is_at_rest(desired: Desired, observed: Observed, ledger: Ledger, now_s: floa
     if any(e.kind is ActionKind.CREATE for e in ledger.entries):
         return False
     active = sum(m.life not in ENDED and is_current(desired, m) for m in observed.members)
-    waiting = sum(is_count(f) and f.retry_s > now_s for f in ledger.failures)
+    waiting = sum(is_exit_count(f) and f.retry_s > now_s for f in ledger.failures)
     return active + waiting >= desired.size

@@ -255,7 +255,7 @@ MACHINE = "machine"
 CONTAINER = "container"
 
 
-def of_members(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[EffectView, ...]:
+def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[EffectView, ...]:
     """The total effect on machines, or on containers of plain Engines. A plan has only the next steps."""
     census = take(desired, observed, ledger)
     what = CONTAINER if desired.numbered else MACHINE
@@ -295,7 +295,7 @@ def _pets(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
     return kept, surplus
 
 
-def of_replicas(there: int, wanted: int, *, current: int) -> tuple[EffectView, ...]:
+def replica_effects(there: int, wanted: int, *, current: int) -> tuple[EffectView, ...]:
     """The effects on the containers of a service. `current` of them have the wanted template already."""
     both = min(there, wanted)
     return _non_empty(
@@ -323,7 +323,7 @@ def _non_empty(effects: Iterable[EffectView]) -> tuple[EffectView, ...]:
 # --- Counts for the log
 
 
-def coming(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> int:
+def creation_count(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> int:
     """The size of the series of creations that this plan starts; 0 if it starts none.
 
     A series runs in batches (`placement.batch`) and is logged once. `ledger` is the state before the plan.
@@ -334,7 +334,7 @@ def coming(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> 
     return max(begun, desired.size - sum(m.life not in ENDED for m in observed.members))
 
 
-def going(desired: Desired, plan: Plan) -> int:
+def removal_count(desired: Desired, plan: Plan) -> int:
     """The number of containers that this plan removes, not counting exited ones."""
     if not desired.numbered:
         return 0
@@ -344,7 +344,7 @@ def going(desired: Desired, plan: Plan) -> int:
 # --- Dry runs
 
 
-def unhurried(desired: Desired, ledger: Ledger) -> tuple[Desired, Ledger]:
+def without_pacing(desired: Desired, ledger: Ledger) -> tuple[Desired, Ledger]:
     """Turn off batches and creation back-off, so that a dry run shows all missing containers in one plan (W9)."""
     if not desired.numbered:
         return desired, ledger

@@ -8,7 +8,15 @@ from skep.model.plan import REMOVALS, ActionKind, NoteKind, Reason
 from skep.model.state import Desired, Ledger, Observed
 from skep.planner import members
 from skep.planner.draft import Draft
-from skep.planner.members import ENDED, Census, is_count, is_current, is_from_failed_rollout, last_exited, number_of
+from skep.planner.members import (
+    ENDED,
+    Census,
+    is_current,
+    is_exit_count,
+    is_from_failed_rollout,
+    last_exited,
+    number_of,
+)
 from skep.planner.restarts import CRASH_LOOP_ENDS, is_exhausted
 
 
@@ -46,7 +54,7 @@ def settled_candidates(census: Census, held: set[str | None], vacated: set[str |
     Slots where the new template exited are skipped. They have their own back-off (W30).
     """
     last = last_exited(census.dead)
-    counts = {f.subject: f for f in census.ledger.failures if is_count(f) and f.count}
+    counts = {f.subject: f for f in census.ledger.failures if is_exit_count(f) and f.count}
     ended = {s for s, m in last.items() if members.is_settled(census.desired, m)}
     ended |= {s for s, f in counts.items() if f.settled}
     ended -= {s for s, f in counts.items() if not f.settled}
@@ -71,7 +79,7 @@ def _taken(draft: Draft) -> tuple[set[str | None], set[str | None]]:
 def candidates(census: Census, held: set[str | None], vacated: set[str | None]) -> Iterator[str]:
     """Slots to fill: those whose member exited, lowest first, then the lowest free numbers."""
     ended = {m.slot for m in census.dead if m.slot not in vacated and not is_from_failed_rollout(census.desired, m)}
-    ended |= {f.subject for f in census.ledger.failures if is_count(f) and f.count}
+    ended |= {f.subject for f in census.ledger.failures if is_exit_count(f) and f.count}
     numbers = {n: slot for slot in ended if slot not in held and (n := number_of(slot)) is not None}
     yield from (slot for _, slot in sorted(numbers.items()) if slot is not None)
     taken = held | vacated | ended
@@ -119,7 +127,7 @@ def must_create_first(draft: Draft) -> bool:
 def note_problems(draft: Draft) -> None:
     """Note crash loops, failed pulls and unreachable sources (W30, W38)."""
     census = draft.census
-    counts = [f for f in census.ledger.failures if is_count(f) and f.count]
+    counts = [f for f in census.ledger.failures if is_exit_count(f) and f.count]
     for failure in sorted(counts, key=lambda f: (number_of(f.subject) or 0, f.subject)):
         if is_exhausted(census.desired, failure):
             kind = NoteKind.JOB_FAILED if census.desired.once else NoteKind.RETRIES_EXHAUSTED
@@ -184,7 +192,7 @@ def remove_exited(draft: Draft) -> None:
 # --- Jobs
 
 
-def recorded(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
+def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
     """Add a job's new completions to the ledger. Containers stopped by skep do not count (W54).
 
     Completions belong to one template. They are stored because the container may be removed or its engine lost. A hold

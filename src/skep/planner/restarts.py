@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from skep.model.plan import REMOVALS, ActionKind
 from skep.model.state import EVERYTHING, HEALTH, Desired, Ended, Failure, Ledger, Life, Member, Observed
-from skep.planner.members import ENDED, is_count, is_current, is_settled, last_exited, number_of
+from skep.planner.members import ENDED, is_current, is_exit_count, is_settled, last_exited, number_of
 
 RESTART_CAP_S = 300.0
 """The longest back-off (W30, W32)."""
@@ -57,7 +57,7 @@ def is_new_exit(known: Iterable[Ended], member: Member) -> bool:
     return before.heard and member.id[:ID_CHARS] not in before.members
 
 
-def noted(known: Iterable[Ended], observed: Observed) -> tuple[Ended, ...]:
+def record_seen_exits(known: Iterable[Ended], observed: Observed) -> tuple[Ended, ...]:
     """The exits known after this observation. An unreachable source keeps its entries."""
     by_source = {e.source: e for e in known}
     is_new = by_source.pop(EVERYTHING, None) is not None
@@ -93,7 +93,7 @@ CRASH_LOOP_ENDS = 2
 """Consecutive exits that make a crash loop. After a single exit, the container is replaced at once (W30)."""
 
 
-def recounted(
+def count_exits(
     desired: Desired, observed: Observed, ledger: Ledger, failures: Failures, now_s: float, unit: float
 ) -> dict[tuple[str, ActionKind], Failure]:
     """Count new exits, and drop expired counts and those of completed slots. `unit` is random in [0, 1)."""
@@ -108,7 +108,7 @@ def recounted(
             failure = ended(row, slot, member, member.detail, now_s, unit)
             counts[slot, ActionKind.START] = replace(failure, settled=is_old)
     over = _well(desired, active) | desired.done | _forgotten(desired, observed, ledger, counts)
-    kept = {key: f for key, f in counts.items() if not (is_count(f) and f.subject in over)}
+    kept = {key: f for key, f in counts.items() if not (is_exit_count(f) and f.subject in over)}
     return _bounded(kept)
 
 
@@ -119,7 +119,7 @@ def ended(known: Failure | None, slot: str, member: Member, why: str, now_s: flo
     return Failure(slot, ActionKind.START, count, now_s + delay_s, why, member.id)
 
 
-def forgiven(failure: Failure) -> Failure:
+def reset_count(failure: Failure) -> Failure:
     """Reset a count for a new generation. Earlier exits are not counted again (W38)."""
     return replace(failure, count=0, retry_s=0.0, message="")
 
@@ -157,7 +157,7 @@ def _forgotten(desired: Desired, observed: Observed, ledger: Ledger, counts: Fai
         return set()
     is_full = sum(m.life not in ENDED and is_current(desired, m) for m in observed.members) >= desired.size
     used = {m.slot for m in observed.members} | {e.slot for e in ledger.entries}
-    counted = {f.subject for f in counts.values() if is_count(f)}
+    counted = {f.subject for f in counts.values() if is_exit_count(f)}
     return {slot for slot in counted - used if is_full or not _is_wanted(desired, slot)}
 
 
@@ -167,6 +167,8 @@ def _is_wanted(desired: Desired, slot: str) -> bool:
 
 
 def _bounded(counts: dict[tuple[str, ActionKind], Failure]) -> dict[tuple[str, ActionKind], Failure]:
-    slots = sorted((f for f in counts.values() if is_count(f)), key=lambda f: (-f.count, -f.retry_s, f.subject))
+    slots = sorted((f for f in counts.values() if is_exit_count(f)), key=lambda f: (-f.count, -f.retry_s, f.subject))
     surplus = {f.subject for f in slots[COUNTS_MAX:]}
-    return {key: f for key, f in counts.items() if not (is_count(f) and f.subject in surplus)} if surplus else counts
+    return (
+        {key: f for key, f in counts.items() if not (is_exit_count(f) and f.subject in surplus)} if surplus else counts
+    )

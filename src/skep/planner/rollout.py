@@ -6,7 +6,16 @@ from skep.model.plan import REMOVALS, NoteKind, Reason
 from skep.model.state import Desired, Ledger, Member, Observed, Progress, Role
 from skep.planner import replicas
 from skep.planner.draft import Draft
-from skep.planner.members import Census, first_to_go, health_known, is_count, is_current, is_cut_off, proven_s, take
+from skep.planner.members import (
+    Census,
+    first_to_go,
+    health_known,
+    is_current,
+    is_cut_off,
+    is_exit_count,
+    proven_s,
+    take,
+)
 
 
 def drains(desired: Desired) -> int:
@@ -173,7 +182,7 @@ def _refused(census: Census) -> str:
 
 def _too_many(census: Census, progress: Progress) -> str:
     """Report if too many slots had an exit or an unhealthy container. Old templates and failed pulls do not count."""
-    failed = [f for f in census.ledger.failures if is_count(f) and f.count and not f.settled]
+    failed = [f for f in census.ledger.failures if is_exit_count(f) and f.count and not f.settled]
     if not failed or not progress.to_replace:
         return ""
     # Divided, as Swarm does: 0.58 * 50 is less than 29.

@@ -77,7 +77,7 @@ def _missing(name: str, kind: str, plugins: Mapping[str, object]) -> NotFoundErr
     return NotFoundError(f"there is no {kind} plugin {name!r}; there are: {known}")
 
 
-class RefusedInstances:
+class UnavailableInstances:
     """Placeholder for an instance plugin that cannot work on this host. Its errors give the reason.
 
     It lists no machines. With `out_of_sight`, machines may exist, so listing fails too.

@@ -129,7 +129,7 @@ class SqliteStore:
             return ""
         return f"the state directory {self._path.parent} was {'replaced' if now else 'removed'} while skep was running"
 
-    async def write_anew(self) -> bool:
+    async def recreate_file(self) -> bool:
         """Recreate the removed file from the open database. Returns False if another file has its path."""
 
         def work() -> bool:

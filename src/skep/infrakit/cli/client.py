@@ -11,7 +11,7 @@ from _socket import AF_UNIX, SO_PEERCRED, SOCK_STREAM, SOL_SOCKET, socket
 from time import monotonic
 
 from skep import discovery
-from skep.blocking_http import AnswerError, exchange
+from skep.blocking_http import ResponseError, exchange
 from skep.infrakit.cli.json_text import NULL, Number, members, read, string
 from skep.infrakit.cli.log import Failure
 
@@ -122,7 +122,7 @@ class BlockingClient:
             status, answer = exchange(connection, head.encode() + body)
         except TimeoutError as error:
             raise Failure(f"{self.name} did not respond within {timeout_s:g} s") from error
-        except (AnswerError, OSError) as error:
+        except (ResponseError, OSError) as error:
             # Go's text, followed by the cause.
             raise Failure(f'Post "http://a/": EOF (connection to {self.name} failed: {error})') from error
         finally:

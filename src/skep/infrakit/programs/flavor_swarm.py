@@ -17,7 +17,7 @@ from skep.infrakit.programs.program import DEFAULT_HOST, default_folder, plugin_
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.model.engine import TlsFiles
 from skep.plugins.flavors.swarm import SwarmFlavor
-from skep.plugins.flavors.swarm_host import HostCluster, SeenSwarmFile
+from skep.plugins.flavors.swarm_host import HostCluster, SwarmIdFile
 from skep.settings.folders import home_or_root
 
 
@@ -80,7 +80,7 @@ def main(
         stack.push_async_callback(engines.close)
         for host in hosts:
             engines.engine(host)  # reject an invalid endpoint at startup
-        seen = SeenSwarmFile(folder / "swarm")
+        seen = SwarmIdFile(folder / "swarm")
         cluster = HostCluster(engines, hosts, clock, bootstrap, seen)
         flavor = SwarmFlavor(cluster, engines, clock, fetch=UrlFetch(), lenient=True)
         return rpc_app(flavor_methods(flavor))

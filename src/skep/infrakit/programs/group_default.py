@@ -16,10 +16,10 @@ import click
 from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
-from skep.controller.clusters import ClusterBook
-from skep.controller.control_plane import Core, Options, World
-from skep.controller.engines import EngineBook
-from skep.controller.event_watch import Hub
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.control_plane import ControlPlane, Dependencies, Options
+from skep.controller.engines import StaticClusters
+from skep.controller.event_watch import Wakeups
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.infrakit.programs.program import Duration, default_folder, plugin_command, run
 from skep.infrakit.remote_plugins import PluginFolder
@@ -104,7 +104,7 @@ def main(
         stack.push_async_callback(kept.close)
         plugins = PluginFolder(plugins_folder(os.environ))
         stack.push_async_callback(plugins.close)
-        core = Core(_world(kept, plugins, clock), options)
+        core = ControlPlane(_world(kept, plugins, clock), options)
         await stack.enter_async_context(_running(core, f"{name} {os.getpid()}"))
         return rpc_app(group_methods(CommittedGroups(core, plugins, clock)))
 
@@ -115,10 +115,10 @@ def _options(poll_s: float, parallel: int) -> Options:
     return replace(Options(), poll_s=poll_s, burst=parallel, limits=replace(Limits(), parallel=parallel))
 
 
-def _world(store: Store, plugins: Plugins, clock: Clock) -> World:
-    hub, engines = Hub(), NoEngines()
-    static = EngineBook((), engines, clock, hub.cluster_changed)
-    return World(
+def _world(store: Store, plugins: Plugins, clock: Clock) -> Dependencies:
+    wakeups, engines = Wakeups(), NoEngines()
+    static = StaticClusters((), engines, clock, wakeups.cluster_changed)
+    return Dependencies(
         store=store,
         clock=clock,
         rng=random.SystemRandom(),
@@ -127,13 +127,13 @@ def _world(store: Store, plugins: Plugins, clock: Clock) -> World:
         secrets=NoSecrets(),
         engines=engines,
         static=static,
-        clusters=ClusterBook(store, engines, clock, hub.cluster_changed, static),
-        hub=hub,
+        clusters=ClusterRegistry(store, engines, clock, wakeups.cluster_changed, static),
+        wakeups=wakeups,
     )
 
 
 @asynccontextmanager
-async def _running(core: Core, holder: str) -> AsyncIterator[None]:
+async def _running(core: ControlPlane, holder: str) -> AsyncIterator[None]:
     """Runs the control plane and waits until it is ready. If it fails, the program exits."""
     async with asyncio.TaskGroup() as group:
         task = group.create_task(core.run(holder), name="core")

@@ -58,7 +58,7 @@ async def _instances(stack: AsyncExitStack, folder: Path, host: str, controller:
         return await images.ensure(image)
 
     instances = DockerInstances(engine, engines, controller, folder, node_image, clock, lenient=True)
-    check_alone(controller, await instances.other_homes())
+    check_alone(controller, await instances.other_state_dirs())
     return instances
 
 

@@ -33,7 +33,7 @@ def main(name: str, log: int, folder: Path | None, program: str) -> None:
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
         path = find_program(program, os.environ)
         if folder is None:
-            await TerraformFolder(place, SystemClock()).take_along(Path(temporary_folder()))
+            await TerraformFolder(place, SystemClock()).migrate_from(Path(temporary_folder()))
         plugin = TerraformInstances(place, path, os.environ, SystemClock(), lenient=True)
         finishing = asyncio.create_task(plugin.finish(), name="finish")
         stack.push_async_callback(_ended, finishing)

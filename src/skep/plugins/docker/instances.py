@@ -207,7 +207,7 @@ class DockerInstances:
         for folder in folders - kept:
             folder.remove()
 
-    async def other_homes(self) -> tuple[str, ...]:
+    async def other_state_dirs(self) -> tuple[str, ...]:
         """Return the other state directories that own machines under this controller name."""
         homes = {machine.tags.get(HOME_TAG, "") for machine in (await self._machines()).values()}
         return tuple(sorted(homes - {"", str(self._state_dir)}))

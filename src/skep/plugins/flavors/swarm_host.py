@@ -42,7 +42,7 @@ class NullSwarmIdStore:
         return "nothing"
 
 
-class SeenSwarmFile:
+class SwarmIdFile:
     """Stores the ID in a file. It survives a process crash, but not a disk crash."""
 
     def __init__(self, path: Path) -> None:

@@ -14,7 +14,7 @@ from random import Random
 
 import structlog
 
-from skep.model.engine import BY_ITSELF, LIVE, Node, Service, Task
+from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.machine import InstanceDescription, MemberHealth
@@ -61,7 +61,7 @@ def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
 
 
 def _was_stopped(task: Task) -> bool:
-    return task.desired_state == "shutdown" and task.state not in BY_ITSELF
+    return task.desired_state == "shutdown" and task.state not in EXITED_STATES
 
 
 @dataclass(frozen=True, slots=True)

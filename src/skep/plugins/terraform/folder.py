@@ -193,7 +193,7 @@ class TerraformFolder:
                 )
             await self._clock.sleep(LOCK_POLL_S)
 
-    async def take_along(self, before: Path) -> None:
+    async def migrate_from(self, before: Path) -> None:
         """Move this user's machines, state and configuration here from the former default folder.
 
         Do nothing if this folder has machines or the old one has none. Wait for any apply that still runs there. Files
