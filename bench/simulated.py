@@ -21,7 +21,7 @@ from skep.controller.clusters import ClusterRegistry
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import Wakeups
-from skep.gc_pauses import collect_while_busy, keep_pauses_short
+from skep.daemon import collect_while_busy, keep_pauses_short
 from skep.model.engine import StaticCluster
 from skep.plugins.registry import PluginRegistry
 from skep.store.sqlite import SqliteStore

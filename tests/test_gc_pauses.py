@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from skep.gc_pauses import IDLE_STEP_S, STEP_S, WHOLE_EVERY_S, Freezer, collect_while_busy
+from skep.daemon import IDLE_STEP_S, STEP_S, WHOLE_EVERY_S, Freezer, collect_while_busy
 
 
 class Loop:

@@ -3,10 +3,9 @@
 from collections.abc import Sequence
 from random import Random
 
-from skep.controller.admission import ClusterKinds, SafetyCheck, Validator
+from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
 from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.commands import Commands
-from skep.controller.conflicts import ConflictCheck
 from skep.controller.engines import StaticClusters
 from skep.controller.preview import EffectPredictor
 from skep.controller.repository import EventLog, SpecCatalog

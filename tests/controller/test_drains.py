@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.controller.drains import is_awaited
+from skep.controller.reconciler import is_awaited
 from skep.model.plan import ActionKind, Reason
 from skep.model.state import Entry, Ledger
 from tests.planner.notation import cattle, observed

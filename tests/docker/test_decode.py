@@ -5,10 +5,10 @@ import json
 import msgspec
 import pytest
 
-from skep.docker import decode, decode_swarm
+from skep.docker import decode
 from skep.docker.connection import VersionAnswer, chosen_version
+from skep.docker.decode import engine_error, redact, start_kind
 from skep.docker.engine import split_reference
-from skep.docker.errors import engine_error, redact, start_kind
 from skep.model.engine import EngineEvent, Image, Node, Task
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
 
@@ -158,11 +158,11 @@ def test_nodes_with_and_without_a_managers_part() -> None:
     worker = b"""{"ID":"w","Version":{"Index":7},"Spec":{"Labels":null,"Role":"worker","Availability":"drain"},
         "Description":{"Hostname":"h","Engine":{"EngineVersion":"20","Labels":{"e":"1"}}},
         "Status":{"State":"down","Message":"heartbeat failure","Addr":"10.0.0.2"}}"""
-    assert decode_swarm.read_node(msgspec.json.decode(worker, type=decode_swarm.NodeAnswer)) == Node(
+    assert decode.read_node(msgspec.json.decode(worker, type=decode.NodeAnswer)) == Node(
         "w", 7, "h", "10.0.0.2", "worker", "drain", "down", "heartbeat failure", "", False, "", {}, {"e": "1"}
     )
     manager = b'{"ID":"m","ManagerStatus":{"Leader":true,"Reachability":"reachable","Addr":"10.0.0.1:2377"}}'
-    node = decode_swarm.read_node(msgspec.json.decode(manager, type=decode_swarm.NodeAnswer))
+    node = decode.read_node(msgspec.json.decode(manager, type=decode.NodeAnswer))
     assert (node.leader, node.reachability, node.manager_addr) == (True, "reachable", "10.0.0.1:2377")
 
 
@@ -170,7 +170,7 @@ def test_tasks_with_the_ports_of_their_host() -> None:
     answer = b"""{"ID":"t","ServiceID":"s","NodeID":"n","Slot":2,"DesiredState":"running","Status":{"State":"running",
         "Message":"started","Err":"","ContainerStatus":{"ContainerID":"c","PID":1},"PortStatus":{"Ports":[
         {"TargetPort":80,"PublishedPort":8080,"PublishMode":"host"},{"TargetPort":1,"PublishMode":"ingress"}]}}}"""
-    assert decode_swarm.read_task(msgspec.json.decode(answer, type=decode_swarm.TaskAnswer)) == Task(
+    assert decode.read_task(msgspec.json.decode(answer, type=decode.TaskAnswer)) == Task(
         "t", "s", "n", 2, "running", "running", "started", "", "c", 0, ((8080, 80),)
     )
 
@@ -178,9 +178,9 @@ def test_tasks_with_the_ports_of_their_host() -> None:
 def _templates(service: str, task: str) -> tuple[str, str]:
     """Hashes of a service's template and of what a task was made from."""
     answer = f'{{"ID":"s","Spec":{{"Name":"web","TaskTemplate":{service}}}}}'
-    of_service = decode_swarm.read_service(msgspec.json.decode(answer, type=decode_swarm.ServiceAnswer)).template
-    return of_service, decode_swarm.read_task(
-        msgspec.json.decode(f'{{"ID":"t","Spec":{task}}}', type=decode_swarm.TaskAnswer)
+    of_service = decode.read_service(msgspec.json.decode(answer, type=decode.ServiceAnswer)).template
+    return of_service, decode.read_task(
+        msgspec.json.decode(f'{{"ID":"t","Spec":{task}}}', type=decode.TaskAnswer)
     ).template
 
 
@@ -196,7 +196,7 @@ def test_a_task_is_told_from_one_of_an_older_template() -> None:
 
 def test_no_placement_is_another_one_than_an_empty_one() -> None:
     answers = [f'{{"ID":"t","Spec":{{"ForceUpdate":0{more}}}}}' for more in ("", ',"Placement":{}', ',"Placement":{}')]
-    tasks = [decode_swarm.read_task(msgspec.json.decode(answer, type=decode_swarm.TaskAnswer)) for answer in answers]
+    tasks = [decode.read_task(msgspec.json.decode(answer, type=decode.TaskAnswer)) for answer in answers]
     assert tasks[0].placement != tasks[1].placement == tasks[2].placement
     assert len({task.template for task in tasks}) == 1
 

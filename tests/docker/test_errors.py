@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.docker.errors import service_kind
+from skep.docker.decode import service_kind
 from skep.model.errors import (
     ConflictError,
     RecreateRequiredError,

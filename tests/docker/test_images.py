@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from skep.docker.decode import pull_kind
 from skep.docker.engine import DockerEngine
-from skep.docker.errors import pull_kind
 from skep.docker.routes import Access
 from skep.model.engine import Image
 from skep.model.errors import NoImageError, UnavailableError

@@ -6,7 +6,7 @@ import pytest
 from msgspec import convert
 
 from skep.docker.connection import Connection
-from skep.docker.decode_swarm import ServiceAnswer
+from skep.docker.decode import ServiceAnswer
 from skep.docker.engine import ServiceCalls
 from skep.docker.registry_auth import Credentials
 

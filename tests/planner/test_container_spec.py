@@ -11,7 +11,6 @@ from skep.model.state import Health, Life
 from skep.planner.container_spec import (
     RESCHEDULE_LABEL,
     detail_of,
-    endpoint_refusal,
     fits,
     health_of,
     labelled,
@@ -23,6 +22,7 @@ from skep.planner.container_spec import (
     rollout_limits,
     takes_one_each,
 )
+from skep.planner.docker_limits import endpoint_refusal
 from tests.planner.test_service_spec import FULL, SMALL
 
 ALPHA = EngineState(

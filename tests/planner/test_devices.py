@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from skep.model.spec import Device, Gpus
-from skep.planner.container_spec import render, swarm_refusal
+from skep.planner.container_spec import render
+from skep.planner.docker_limits import swarm_refusal
 from skep.planner.service_spec import fingerprint
 from tests.planner.test_service_spec import SMALL, plain
 

@@ -8,8 +8,8 @@ from skep.model.plan import NoteKind
 from skep.model.state import Desired, Health, Ledger, Member, Observed
 from skep.planner.conditions import conditions, is_converged
 from skep.planner.invariants import check_plan
+from skep.planner.members import record_completions, remaining
 from skep.planner.planner import plan
-from skep.planner.replicas import record_completions, remaining
 from skep.planner.restarts import count_exits
 from tests.planner.notation import ledger, numbered, observed
 from tests.planner.row import NOW_S

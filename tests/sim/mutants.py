@@ -277,5 +277,5 @@ OF_GROUPS = (
     ),
     Mutant("the own machine goes", "draft", "if is_own_machine(self.census.desired, member) and", "if False and"),
     Mutant("half is a majority", "quorum", "return members // 2 + 1", "return members // 2"),
-    Mutant("managers are treated as workers", "quorum", "desired.role is not Role.MANAGER or", "True or"),
+    Mutant("managers are treated as workers", "draft", "if is_manager and (", "if False and ("),
 )

@@ -5,8 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from skep.model.spec import GroupSpec, WorkloadSpec
-from skep.specs.canonical import to_json
-from skep.specs.hidden_values import hidden_faults, hidden_text
+from skep.specs.canonical import hidden_faults, hidden_text, to_json
 from skep.specs.parse import SourceFile, parse
 
 WEB = 'Name: web\nImage: nginx\nCount: 1\nLabels: {team: shop}\nEnv:\n  PASSWORD: "geheim"\n  EMPTY: ""\n'

@@ -1,6 +1,7 @@
 """The routes of the HTTP API. Each route calls the control plane through `ControlPlaneApi`."""
 
-from collections.abc import Iterable
+import asyncio
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -12,7 +13,7 @@ from pydantic.alias_generators import to_pascal
 
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
 from skep.api.events import SEQ_MAX, stream_router
-from skep.api.interface import ControlPlaneApi, FileParser, ImageName, Info, Removal, may_change, until_stop, who
+from skep.api.interface import ControlPlaneApi, ImageName, Info, Removal, until_stop
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
 from skep.api.schemas import (
@@ -34,9 +35,54 @@ from skep.api.server import BodyLimit
 from skep.model.errors import Fault, InvalidError, NotReadyError
 from skep.model.spec import Key, Kind
 from skep.model.state import Event
-from skep.model.views import ApplyOptions, ChangeView, ClusterView, KeyView, PlanView, RecoveryView, RevisionView
-from skep.specs.fields import COUNT_MAX
+from skep.model.views import (
+    ApplyOptions,
+    ChangeView,
+    ClusterView,
+    KeyView,
+    PlanView,
+    RecoveryView,
+    RevisionView,
+)
+from skep.specs.parse import SourceFile, prepared
+from skep.specs.schema import COUNT_MAX
 from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
+
+
+def who(request: Request) -> str:
+    """The client's identity: `uid 0 (root)`, `127.0.0.1 (insecure HTTP)` or the name in its certificate."""
+    peer: str = request.state.peer
+    return peer
+
+
+def may_change(request: Request) -> bool:
+    """Whether the client may change specs and see their hidden values. False for viewers."""
+    return getattr(request.state, "may_change", False) is True
+
+
+# --- Parsing
+
+PARSES_MAX = 2
+"""Concurrent parses. Python runs one thread at a time, so more would only use more memory."""
+
+
+class FileParser:
+    """Parses files on threads, because a malicious file would block the event loop for over a second."""
+
+    def __init__(self) -> None:
+        self._turn = asyncio.Semaphore(PARSES_MAX)
+
+    async def read(self, files: Sequence[tuple[str, str]]) -> tuple[SourceFile, ...]:
+        """Parse pairs of name and text. Faults are reported later, when the files are used.
+
+        The files are parsed one at a time, so a cancelled request leaves at most one thread running.
+        """
+        return tuple([await self._read(SourceFile(name, text)) for name, text in files])
+
+    async def _read(self, file: SourceFile) -> SourceFile:
+        async with self._turn:
+            return await asyncio.to_thread(prepared, file)
+
 
 # --- Health and metrics
 

@@ -20,7 +20,7 @@ from skep.model.views import (
     RecoveryView,
     RevisionView,
 )
-from skep.specs.parse import SourceFile, parse, prepared, require_one
+from skep.specs.parse import SourceFile, parse, require_one
 
 ImageName = Literal["node", "example"]
 
@@ -179,17 +179,6 @@ class Removal:
 T = TypeVar("T")
 
 
-def who(request: Request) -> str:
-    """The client's identity: `uid 0 (root)`, `127.0.0.1 (insecure HTTP)` or the name in its certificate."""
-    peer: str = request.state.peer
-    return peer
-
-
-def may_change(request: Request) -> bool:
-    """Whether the client may change specs and see their hidden values. False for viewers."""
-    return getattr(request.state, "may_change", False) is True
-
-
 async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None:
     """The result of `work`, or None as soon as the server stops. Waiting clients must not delay the shutdown."""
     stop: asyncio.Event = request.state.stop
@@ -200,27 +189,3 @@ async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None
     finally:
         asked.cancel()
         stopped.cancel()
-
-
-# --- Parsing
-
-PARSES_MAX = 2
-"""Concurrent parses. Python runs one thread at a time, so more would only use more memory."""
-
-
-class FileParser:
-    """Parses files on threads, because a malicious file would block the event loop for over a second."""
-
-    def __init__(self) -> None:
-        self._turn = asyncio.Semaphore(PARSES_MAX)
-
-    async def read(self, files: Sequence[tuple[str, str]]) -> tuple[SourceFile, ...]:
-        """Parse pairs of name and text. Faults are reported later, when the files are used.
-
-        The files are parsed one at a time, so a cancelled request leaves at most one thread running.
-        """
-        return tuple([await self._read(SourceFile(name, text)) for name, text in files])
-
-    async def _read(self, file: SourceFile) -> SourceFile:
-        async with self._turn:
-            return await asyncio.to_thread(prepared, file)

@@ -8,8 +8,7 @@ import os
 import sys
 
 from skep.blocking_http import quoted, write_json
-from skep.cli import tables
-from skep.cli.output import INDENT, Failure, Refusal, emit, plain, show
+from skep.cli.output import INDENT, Failure, Refusal, Table, emit, plain, show
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -54,7 +53,7 @@ def report_changes(
     summed: bool = False,
 ) -> None:
     """Print the stored changes, then wait if requested. `count` marks a pure scaling. `summed` adds the totals."""
-    emit(changes, form, lambda: _with_details(show(tables.changes(changes), nothing), changes, summed))
+    emit(changes, form, lambda: _with_details(show(change_table(changes), nothing), changes, summed))
     if wait:
         from skep.cli.wait import goals, wait_for  # noqa: PLC0415 - only --wait needs it
 
@@ -289,7 +288,7 @@ def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, 
 
 def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
     """The plan table, with details below each object and totals at the end."""
-    header, *rows = show(tables.plans(plans), "Nothing would change: the files contain no specs.")
+    header, *rows = show(plan_table(plans), "Nothing would change: the files contain no specs.")
     lines = [header]
     for one in plans:
         count = max(1, len(one["actions"]) + len(one["notes"]))
@@ -388,3 +387,19 @@ def _spec(
         "Ports": list(ports),
     }
     return write_json({part: value for part, value in parts.items() if value not in (None, [])})
+
+
+def change_table(found: Iterable[Mapping[str, Any]]) -> Table:
+    """A line for each spec, with its change and generation."""
+    rows = tuple((one["key"], one["change"], str(one["generation"])) for one in found)
+    return Table(("KEY", "CHANGE", "GENERATION"), rows)
+
+
+def plan_table(found: Iterable[Mapping[str, Any]]) -> Table:
+    """A line for each action, then for each note; a key without either has one line of its own."""
+    rows: list[tuple[str, ...]] = []
+    for plan in found:
+        acts = [(one["kind"], one["reason"], one["text"]) for one in plan["actions"]]
+        notes = [("note", "", note) for note in plan["notes"]]
+        rows += [(plan["key"], plan["change"], *act) for act in (acts + notes) or [("", "", "")]]
+    return Table(("KEY", "CHANGE", "ACTION", "REASON", "DETAIL"), tuple(rows))

@@ -260,22 +260,6 @@ def facts(view: View) -> list[str]:
     return [f"{name + ':':<12}{plain(value)}" for name, value in pairs if value]
 
 
-def changes(found: Iterable[Mapping[str, Any]]) -> Table:
-    """A line for each spec, with its change and generation."""
-    rows = tuple((one["key"], one["change"], str(one["generation"])) for one in found)
-    return Table(("KEY", "CHANGE", "GENERATION"), rows)
-
-
-def plans(found: Iterable[Mapping[str, Any]]) -> Table:
-    """A line for each action, then for each note; a key without either has one line of its own."""
-    rows: list[tuple[str, ...]] = []
-    for plan in found:
-        acts = [(one["kind"], one["reason"], one["text"]) for one in plan["actions"]]
-        notes = [("note", "", note) for note in plan["notes"]]
-        rows += [(plan["key"], plan["change"], *act) for act in (acts + notes) or [("", "", "")]]
-    return Table(("KEY", "CHANGE", "ACTION", "REASON", "DETAIL"), tuple(rows))
-
-
 def history(revisions: Iterable[Mapping[str, Any]]) -> Table:
     """A line for each revision, with its changes if known."""
     rows = tuple(

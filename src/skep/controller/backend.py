@@ -4,10 +4,20 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from skep.controller.drains import DrainScope
+from skep.model.spec import Key
 from skep.model.state import Desired, Record
 from skep.ports import Actuator
 from skep.store.documents import SpecDocument
+
+
+@dataclass(frozen=True, slots=True)
+class DrainScope:
+    """A group's Swarm, if any. `beside`: the other groups in it. `drain_wait_s`: the drain timeout."""
+
+    cluster: str = ""
+    beside: tuple[Key, ...] = ()
+    drain_wait_s: float = 0.0
+
 
 ALONE = DrainScope()
 

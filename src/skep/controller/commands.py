@@ -9,9 +9,8 @@ from dataclasses import replace
 
 import structlog
 
-from skep.controller.admission import SafetyCheck, Validator
+from skep.controller.admission import ConflictCheck, SafetyCheck, Validator
 from skep.controller.clusters import Place, Topology
-from skep.controller.conflicts import ConflictCheck
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
@@ -21,8 +20,7 @@ from skep.model.state import Record, Role
 from skep.model.views import PLAIN, ApplyOptions, ChangeView
 from skep.planner.messages import explain_field
 from skep.ports import Clock
-from skep.specs.canonical import to_json
-from skep.specs.hidden_values import hidden_faults
+from skep.specs.canonical import hidden_faults, to_json
 from skep.specs.parse import ParsedSpec, SourceFile, parse, read, require_one
 from skep.store.documents import SpecDocument, spec_of
 

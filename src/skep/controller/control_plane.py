@@ -13,12 +13,11 @@ import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.controller.admission import ClusterKinds, SafetyCheck, Validator
+from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
 from skep.controller.adoption import Adoptions
 from skep.controller.backend import Backend
 from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.commands import Commands
-from skep.controller.conflicts import ConflictCheck
 from skep.controller.container_inventory import CLASSIC_AGE_S
 from skep.controller.container_workloads import ContainerBackend
 from skep.controller.engines import StaticClusters

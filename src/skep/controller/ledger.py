@@ -23,9 +23,9 @@ from skep.model.state import (
     Role,
     Setbacks,
 )
-from skep.planner import placement, replicas
+from skep.planner import placement
 from skep.planner.conditions import next_progress
-from skep.planner.members import ENDED, is_current, is_exit_count, is_settled
+from skep.planner.members import ENDED, is_current, is_exit_count, is_settled, record_completions, remaining
 from skep.planner.placement import is_at_rest
 from skep.planner.restarts import (
     RESTART_CAP_S,
@@ -251,8 +251,8 @@ class FailureCounter:
         desired, observed = self._sight.desired, self._sight.observed
         ledger = replace(self._ledger, entries=entries, applied=self._applied_fingerprint())
         if not is_blind(self._sight):
-            ledger = replicas.record_completions(desired, observed, replace(ledger, entries=self._ledger.entries))
-            ledger, desired = replace(ledger, entries=entries), replicas.remaining(desired, observed, ledger)
+            ledger = record_completions(desired, observed, replace(ledger, entries=self._ledger.entries))
+            ledger, desired = replace(ledger, entries=entries), remaining(desired, observed, ledger)
         if desired.numbered and not is_blind(self._sight):
             self.failures = count_exits(desired, observed, self._ledger, self.failures, self.now_s, self._unit)
             ledger = replace(ledger, ended=record_seen_exits(ledger.ended, observed))

@@ -9,9 +9,8 @@ import structlog
 
 from skep.controller import machine_identity
 from skep.controller.admission import SWARM_TAG
-from skep.controller.backend import Resolved
+from skep.controller.backend import DrainScope, Resolved
 from skep.controller.clusters import ClusterRegistry, Place, Topology, removed_first, why_astray
-from skep.controller.drains import DrainScope
 from skep.controller.join_tokens import TokenRotation
 from skep.controller.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError

@@ -14,13 +14,13 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, replace
 
 import structlog
 
 from skep.controller import ledger as ledgers
-from skep.controller.backend import Backend, Resolved
-from skep.controller.drains import Drains
+from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, find_document
@@ -32,10 +32,10 @@ from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, O
 from skep.planner.conditions import conditions, is_converged, is_deletion_done
 from skep.planner.health import HealthTimers
 from skep.planner.invariants import check_plan
+from skep.planner.members import record_completions, remaining
 from skep.planner.messages import events_between, explain_action
 from skep.planner.planner import creation_count, removal_count, without_pacing
 from skep.planner.planner import plan as make_plan
-from skep.planner.replicas import record_completions, remaining
 from skep.planner.rollout import why_failed
 from skep.ports import Actuator, Advance, Clock
 from skep.store.documents import SpecDocument
@@ -554,3 +554,64 @@ async def _perform(resolved: Resolved, member: Member, entry: Entry, advance: Ad
             await actuator.adopt(desired, member, advance)
         case ActionKind.DRAIN | ActionKind.DESTROY:
             await actuator.remove(desired, member, entry, advance)
+
+
+# --- Drains
+#
+# Limits a Swarm to one drain at a time, across all of its groups.
+#
+# The decision uses the stored ledgers, so it survives a crash (N15).
+
+AFTER_DRAIN_S = 60.0
+"""Time allowed after a drain to leave the Swarm and destroy the machine. Other groups then stop waiting."""
+
+
+Look = Callable[[Key], tuple[Desired, Observed] | None]
+"""Returns a key's last observation, or None if this process has made none."""
+
+
+class Drains:
+    """Serialises planning among the groups of a Swarm, so that no two start a drain at once."""
+
+    def __init__(self, records: RecordRepository, look: Look, clock: Clock) -> None:
+        self._records, self._look, self._clock = records, look, clock
+        self._turns: dict[str, asyncio.Lock] = {}
+
+    def turn(self, share: DrainScope) -> AbstractAsyncContextManager[None]:
+        """Return the lock to hold from planning until the plan is stored."""
+        return self._turns.setdefault(share.cluster, asyncio.Lock()) if share.cluster else nullcontext()
+
+    async def hold(self, share: DrainScope) -> str:
+        """Return why the group must not drain a machine now, or "" if it may."""
+        away = [str(key) for key in share.beside if await self._is_away(key, share.drain_wait_s)]
+        return (
+            f"a machine of {', '.join(away)} is leaving or joining; only one machine of a Swarm is drained at a time"
+            if away
+            else ""
+        )
+
+    async def _is_away(self, key: Key, drain_wait_s: float) -> bool:
+        ledger, seen = (await self._records.read(key)).ledger, self._look(key)
+        wall_s = self._clock.wall_s()
+        if _is_under_way(ledger, ActionKind.DRAIN, wall_s, drain_wait_s + AFTER_DRAIN_S):
+            return True
+        return seen is not None and is_awaited(*seen, ledger, wall_s)
+
+
+def is_awaited(desired: Desired, observed: Observed, ledger: Ledger, wall_s: float) -> bool:
+    """Whether a missing machine is being created or is joining, within its startup timeout."""
+    if sum(m.healthy for m in observed.members) >= desired.size:
+        return False
+    startup_s = desired.limits.startup_s
+    coming = _is_under_way(ledger, ActionKind.CREATE, wall_s, startup_s)
+    return coming or any(_joins(m, startup_s) for m in observed.members)
+
+
+def _joins(member: Member, startup_s: float) -> bool:
+    return member.life in (Life.RUNNING, Life.PENDING) and 0 < member.sick_s < startup_s
+
+
+def _is_under_way(ledger: Ledger, kind: ActionKind, wall_s: float, within_s: float) -> bool:
+    """Whether an action of this kind began within `within_s`. False if the clock was set back."""
+    entries: Sequence[Entry] = ledger.entries
+    return any(e.kind is kind and 0 <= wall_s - e.began_s < within_s for e in entries)

@@ -4,18 +4,11 @@ Swarm stops an old replica as soon as its replacement starts, and a change of Mo
 can be held back within a service, so the canary runs as a separate service.
 """
 
-import hashlib
-
 from skep.controller.service_status import error_of
 from skep.model.engine import EXITED_STATES, Task
 from skep.model.json import JsonObject, object_at
 from skep.model.spec import WorkloadSpec
-from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL
-
-
-def name_of(workload: str) -> str:
-    """The canary's service name. It fits Swarm's limit of 63 characters."""
-    return f"{workload[:48].rstrip('-_')}-canary-{hashlib.sha256(workload.encode()).hexdigest()[:6]}"
+from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL, canary_name
 
 
 def spec_of(service: JsonObject) -> JsonObject:
@@ -23,7 +16,7 @@ def spec_of(service: JsonObject) -> JsonObject:
     labels, template = object_at(service, "Labels"), object_at(service, "TaskTemplate")
     networks = template.get("Networks")
     return {
-        "Name": name_of(str(service["Name"])),
+        "Name": canary_name(str(service["Name"])),
         "Labels": {name: labels[name] for name in (CONTROLLER_LABEL, WORKLOAD_LABEL, UID_LABEL, FINGERPRINT_LABEL)},
         "Mode": {"Replicated": {"Replicas": 1}},
         "TaskTemplate": {

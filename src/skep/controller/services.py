@@ -37,7 +37,7 @@ from skep.model.service_drain import UNDONE_LABEL, leaving, nodes_left, returned
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record, Role
 from skep.planner import service_adoption, service_spec
-from skep.planner.container_spec import swarm_refusal
+from skep.planner.docker_limits import swarm_refusal
 from skep.planner.members import lasting_s
 from skep.planner.service_spec import (
     DOUBLED,
@@ -503,7 +503,7 @@ class ServiceActuator:
 
     async def _find(self, engine: Engine, workload: Workload) -> Service | None:
         """The service that the workload owns, inherits or may adopt. The same request refreshes `_canary`."""
-        names = [workload.spec.name, service_canary.name_of(workload.spec.name)]
+        names = [workload.spec.name, service_spec.canary_name(workload.spec.name)]
         named, canary = map({s.name: s for s in await engine.services({"name": names})}.get, names)
         self._canary = canary if canary and workload.owner.is_of_this_name(canary) else None
         if named is None or workload.adopt or workload.owner.owns(named):
@@ -641,7 +641,7 @@ class ServiceActuator:
                 return error
         monitor_s = service_spec.monitor_s(workload.spec)
         if self._elapsed_s("canary", {t.id for t in tasks if t.runs}) < monitor_s:
-            name = service_canary.name_of(workload.spec.name)
+            name = service_spec.canary_name(workload.spec.name)
             raise NotReadyError(f"testing the release: service {name} must run for {monitor_s:g} s")
         return ""
 

@@ -13,7 +13,7 @@ from skep.model.errors import NotReadyError
 from skep.model.spec import WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Life, Member, Observed, Record
 from skep.planner.conditions import is_deletion_done
-from skep.planner.container_spec import endpoint_refusal
+from skep.planner.docker_limits import endpoint_refusal
 from skep.ports import Advance
 from skep.store.documents import SpecDocument, spec_of
 

@@ -15,7 +15,7 @@ import aiohttp
 import msgspec
 from msgspec import Struct
 
-from skep.docker.errors import Classifier, UnreachableError, answer_kind, engine_error, redact
+from skep.docker.decode import Classifier, UnreachableError, answer_kind, engine_error, redact
 from skep.docker.registry_auth import Credentials, credentials
 from skep.docker.routes import TLS_PORT, Access, Route, check_endpoint, open_route
 from skep.http_client import KIB, MIB, TooLongError, read_start, read_within

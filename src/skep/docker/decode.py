@@ -1,15 +1,40 @@
-"""Decodes the Engine API's JSON into the types of model/engine.py, without I/O. See also decode_swarm.py."""
+"""Decodes the Engine API's responses into the types of model/engine.py or into errors, without I/O."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
+from functools import lru_cache
+from hashlib import sha256
+from typing import Any
 
 import msgspec
-from msgspec import Struct, field
+from msgspec import Raw, Struct, field, json
 
-from skep.docker.errors import answer_kind, pull_kind
-from skep.model.engine import Container, EngineEvent, EngineInfo, Image, Network, Volume, platform
-from skep.model.errors import NotFoundError, RejectedError, SkepError, shortened
+from skep.model.engine import (
+    Container,
+    EngineEvent,
+    EngineInfo,
+    Image,
+    JoinTokens,
+    Network,
+    Node,
+    Service,
+    SwarmLabels,
+    Task,
+    Volume,
+    platform,
+)
+from skep.model.errors import (
+    ConflictError,
+    NoImageError,
+    NotFoundError,
+    RecreateRequiredError,
+    RejectedError,
+    SkepError,
+    SpecRefusedError,
+    UnavailableError,
+    shortened,
+)
 from skep.model.json import JsonObject
 
 # --- Differences of classic Swarm (semantics.md 5.4)
@@ -488,3 +513,348 @@ def node_of(names: list[str]) -> str:
     """The engine prefix of a container's name on classic Swarm; otherwise empty."""
     own = min(names, key=lambda name: (name.count("/"), name), default="").strip("/")
     return own.rpartition("/")[0]
+
+
+# --- Swarm tokens, nodes, services and tasks
+
+
+class _Version(Struct, frozen=True):
+    index: int = field(name="Index", default=0)
+
+
+_NO_VERSION = _Version()
+
+
+class _Tokens(Struct, rename="pascal"):
+    worker: str
+    manager: str
+
+
+class SwarmAnswer(Struct, rename="pascal"):
+    """GET /swarm."""
+
+    join_tokens: _Tokens
+
+
+class SwarmSpecAnswer(Struct, rename="pascal"):
+    """GET /swarm without its secrets; the spec is kept whole, to be sent back with changes."""
+
+    spec: dict[str, Any]
+    version: _Version = _NO_VERSION
+
+
+def read_swarm_labels(answer: SwarmSpecAnswer) -> SwarmLabels:
+    """The Swarm's own labels."""
+    return SwarmLabels(answer.version.index, answer.spec.get("Labels") or {})
+
+
+def read_tokens(answer: SwarmAnswer) -> JoinTokens:
+    """The join tokens of a Swarm."""
+    return JoinTokens(worker=answer.join_tokens.worker, manager=answer.join_tokens.manager)
+
+
+class _NodeSpec(Struct, rename="pascal"):
+    role: str = ""
+    availability: str = ""
+    labels: dict[str, str] | None = None
+
+
+class _EngineDescription(Struct, rename="pascal"):
+    labels: dict[str, str] | None = None
+
+
+class _Platform(Struct, rename="pascal"):
+    architecture: str = ""
+    os: str = field(name="OS", default="")
+
+
+class _NodeDescription(Struct, rename="pascal"):
+    hostname: str = ""
+    platform: _Platform = field(default_factory=_Platform)
+    engine: _EngineDescription | None = None
+
+
+class _NodeStatus(Struct, rename="pascal"):
+    state: str = "unknown"
+    message: str = ""
+    addr: str = ""
+
+
+class _ManagerStatus(Struct, rename="pascal"):
+    leader: bool = False
+    reachability: str = "unknown"
+    addr: str = ""
+
+
+class NodeAnswer(Struct, rename="pascal"):
+    """An item of GET /nodes."""
+
+    id: str = field(name="ID")
+    version: _Version = _NO_VERSION
+    spec: _NodeSpec = field(default_factory=_NodeSpec)
+    description: _NodeDescription = field(default_factory=_NodeDescription)
+    status: _NodeStatus = field(default_factory=_NodeStatus)
+    manager_status: _ManagerStatus | None = None
+    created_at: str = ""
+
+
+def read_node(answer: NodeAnswer) -> Node:
+    """A node. The manager fields are empty for a worker."""
+    manager = answer.manager_status
+    engine = answer.description.engine
+    return Node(
+        id=answer.id,
+        version=answer.version.index,
+        hostname=answer.description.hostname,
+        addr=answer.status.addr,
+        role=answer.spec.role,
+        availability=answer.spec.availability,
+        state=answer.status.state,
+        message=shortened(answer.status.message),
+        reachability=manager.reachability if manager else "",
+        leader=manager.leader if manager else False,
+        manager_addr=manager.addr if manager else "",
+        labels=answer.spec.labels or {},
+        engine_labels=(engine.labels if engine else None) or {},
+        created_s=unix_s(answer.created_at),
+        os_type=answer.description.platform.os,
+        architecture=answer.description.platform.architecture,
+    )
+
+
+class NodeSpecAnswer(Struct, rename="pascal"):
+    """A node whose spec is kept whole, to be sent back with changes (semantics.md N26)."""
+
+    id: str = field(name="ID")
+    spec: dict[str, Any]
+    version: _Version = _NO_VERSION
+
+
+class _UpdateStatus(Struct, rename="pascal"):
+    state: str = ""
+    started_at: str = ""
+    message: str = ""
+
+
+class ServiceAnswer(Struct, rename="pascal"):
+    """An item of GET /services; the spec is kept whole."""
+
+    id: str = field(name="ID")
+    spec: dict[str, Any]
+    version: _Version = _NO_VERSION
+    created_at: str = ""
+    update_status: _UpdateStatus | None = None
+
+
+def read_service(answer: ServiceAnswer) -> Service:
+    """A service with its live spec."""
+    update = answer.update_status or _UpdateStatus()
+    return Service(
+        id=answer.id,
+        version=answer.version.index,
+        name=str(answer.spec.get("Name", "")),
+        labels=answer.spec.get("Labels") or {},
+        spec=answer.spec,
+        update_state=update.state,
+        update_message=shortened(update.message),
+        created_s=unix_s(answer.created_at),
+        update_began_s=unix_s(update.started_at) if update.started_at else 0.0,
+        template=_hash_of(answer.spec.get("TaskTemplate")),
+        placement=_hash_of(answer.spec.get("TaskTemplate"), _PLACED),
+    )
+
+
+class _ContainerStatus(Struct, rename="pascal"):
+    container_id: str = field(name="ContainerID", default="")
+
+
+class _PortStatus(Struct, rename="pascal"):
+    target_port: int = 0
+    published_port: int = 0
+    publish_mode: str = ""
+
+
+class _PortStatuses(Struct, rename="pascal"):
+    ports: list[_PortStatus] | None = None
+
+
+class _TaskStatus(Struct, rename="pascal"):
+    timestamp: str = ""
+    state: str = ""
+    message: str = ""
+    err: str = ""
+    container_status: _ContainerStatus | None = None
+    port_status: _PortStatuses | None = None
+
+
+class TaskAnswer(Struct, rename="pascal"):
+    """An item of GET /tasks."""
+
+    id: str = field(name="ID")
+    service_id: str = field(name="ServiceID", default="")
+    node_id: str = field(name="NodeID", default="")
+    slot: int = 0
+    desired_state: str = ""
+    status: _TaskStatus = field(default_factory=_TaskStatus)
+    spec_version: _Version = _NO_VERSION
+    created_at: str = ""
+    spec: Raw = Raw()
+
+
+def read_task(answer: TaskAnswer) -> Task:
+    """A task, with its host-mode ports only."""
+    status = answer.status
+    ports = (status.port_status.ports if status.port_status else None) or []
+    return Task(
+        id=answer.id,
+        service_id=answer.service_id,
+        node_id=answer.node_id,
+        slot=answer.slot,
+        state=status.state,
+        desired_state=answer.desired_state,
+        message=shortened(status.message),
+        error=shortened(status.err),
+        container_id=status.container_status.container_id if status.container_status else "",
+        spec_version=answer.spec_version.index,
+        ports=tuple((port.published_port, port.target_port) for port in ports if port.publish_mode == "host"),
+        since_s=unix_s(status.timestamp) if status.timestamp else 0.0,
+        created_s=unix_s(answer.created_at) if answer.created_at else 0.0,
+        template=_hash_of_text(bytes(answer.spec)),
+        placement=_hash_of_text(bytes(answer.spec), _PLACED),
+    )
+
+
+_HASHED = ("ContainerSpec", "Resources", "Networks", "RestartPolicy", "LogDriver", "ForceUpdate")
+"""Fields whose change replaces tasks; a change of placement alone does not. Other fields can differ between a service
+and its tasks (`Runtime` in 20.10). The engine omits empty fields from both (W39)."""
+
+
+_PLACED = ("Placement",)
+"""Swarm distinguishes a missing placement from an empty one. That change plus a new login replaces the tasks."""
+
+
+@lru_cache(maxsize=1024)
+def _hash_of_text(spec: bytes, fields: tuple[str, ...] = _HASHED) -> str:
+    """Cached, because most tasks of a service have identical specs."""
+    return _hash_of(json.decode(spec), fields) if spec else ""
+
+
+def _hash_of(template: object, fields: tuple[str, ...] = _HASHED) -> str:
+    if not isinstance(template, dict):
+        return ""
+    kept = {name: value for name in fields if (value := template.get(name)) or (name in _PLACED and value is not None)}
+    return sha256(json.encode(kept, order="sorted")).hexdigest()
+
+
+# --- Error responses, classified by what the caller should do next
+
+_TOKEN = re.compile(r"SWMTKN-[\w.-]+")
+
+# The text takes precedence over the status: the engine also returns 500 for many client errors (semantics.md 5.2).
+_CONFLICTS = (
+    "update out of sequence",  # a version on /nodes or /services that is out of date
+    "code = AlreadyExists",
+    "Address already in use",  # a fixed address that another container took in the meantime
+    "has active endpoints",  # 403: a network that containers are still on
+)
+_UNAVAILABLE = (
+    "does not have a leader",
+    "not a swarm manager",
+    "deadline exceeded",
+    "DeadlineExceeded",
+    "code = Unavailable",
+    "needs to be unlocked",
+    "cannot connect to the docker daemon",
+)
+_REFUSALS = (
+    "must be demoted first",
+    "code = InvalidArgument",
+    "code = FailedPrecondition",
+    "code = PermissionDenied",
+    "code = Unimplemented",
+    "OCI runtime",
+    "oci runtime error",
+    "failed to create shim",
+    "unable to apply caps",
+    "port is already allocated",
+    "Pool overlaps",
+    "message is too large",  # raft takes 1.5 MB, and gRPC 4 MiB
+    "message larger than max",
+    "invalid",
+    "not supported",
+)
+_MISSING = ("code = NotFound",)
+_TEMPORARY = (
+    "is already in use by service",  # a published port
+    "not found",  # a secret or config that was removed a moment ago
+    "no ingress network is present",
+    "code = PermissionDenied",
+)
+_MODE_CHANGE = "service mode change is not allowed"
+"""SwarmKit checks this last, so the rest of the spec is valid."""
+
+
+class UnreachableError(OSError):
+    """The reason why an engine cannot be reached. `Connection` turns it into an UnavailableError.
+
+    It is an OSError so that the connection pool passes it through.
+    """
+
+
+def redact(text: str) -> str:
+    """`text` without join tokens."""
+    return _TOKEN.sub("SWMTKN-…", text)
+
+
+def _contains(text: str, parts: tuple[str, ...]) -> bool:
+    return any(part in text for part in parts)
+
+
+Classifier = Callable[[int, str], type[SkepError]]
+"""Maps the status and text of an error response to an error class."""
+
+
+def answer_kind(status: int, message: str) -> type[SkepError]:
+    """The default classifier."""
+    if _contains(message, _CONFLICTS):
+        return ConflictError
+    if _contains(message, _UNAVAILABLE):
+        return UnavailableError
+    if status == 404 or _contains(message, _MISSING):
+        return NotFoundError
+    if status == 409:
+        return ConflictError
+    if status < 500 or _contains(message, _REFUSALS):
+        return RejectedError
+    return UnavailableError
+
+
+def pull_kind(status: int, message: str) -> type[SkepError]:
+    """Classifies a failed pull. The engine relays the registry's error under any status, so permanent and temporary
+    failures look the same and get the same back-off (semantics.md W32)."""
+    return NoImageError
+
+
+def start_kind(status: int, message: str) -> type[SkepError]:
+    """Classifies a failed start. A 404 can also mean a missing dependency (`network x not found`)."""
+    kind = answer_kind(status, message)
+    return RejectedError if kind is NotFoundError and not message.startswith("No such container") else kind
+
+
+def service_kind(status: int, message: str) -> type[SkepError]:
+    """Classifies a rejected service spec: permanent, unless a cluster resource is missing or in use."""
+    if _MODE_CHANGE in message:
+        return RecreateRequiredError
+    kind = answer_kind(status, message)
+    return SpecRefusedError if kind is RejectedError and not _contains(message, _TEMPORARY) else kind
+
+
+def engine_error(status: int, message: str, what: str, endpoint: str, meaning: Classifier = answer_kind) -> SkepError:
+    """The error for a failed response. `what` is the attempted action ("start x").
+
+    Status 0 stands for an error inside a stream whose HTTP status was 200.
+    """
+    text = redact(
+        f"could not {what} on {endpoint}: the engine answered {status or 'in its stream'}: {shortened(message.strip())}"
+    )
+    return meaning(status, message)(text)

@@ -11,7 +11,7 @@ from urllib.parse import quote
 import msgspec
 from msgspec import Struct, json
 
-from skep.docker import decode, decode_swarm
+from skep.docker import decode
 from skep.docker.connection import (
     ACT_TIMEOUT_S,
     NO_ACCESS,
@@ -29,11 +29,14 @@ from skep.docker.decode import (
     InspectAnswer,
     classic_body,
     create_kind,
+    engine_error,
+    pull_kind,
     read_container,
     read_inspected,
     remove_kind,
+    service_kind,
+    start_kind,
 )
-from skep.docker.errors import engine_error, pull_kind, service_kind, start_kind
 from skep.docker.registry_auth import Credentials
 from skep.docker.routes import Access
 from skep.http_client import MIB
@@ -211,10 +214,8 @@ class ServiceCalls:
         self._http = connection
 
     async def services(self, filters: Filters | None = None) -> Sequence[Service]:
-        answers = await self._http.read(
-            "list services", "services", list[decode_swarm.ServiceAnswer], filters_query(filters)
-        )
-        return [decode_swarm.read_service(answer) for answer in answers]
+        answers = await self._http.read("list services", "services", list[decode.ServiceAnswer], filters_query(filters))
+        return [decode.read_service(answer) for answer in answers]
 
     async def create_service(self, spec: JsonObject) -> str:
         what, body = f"create service {spec.get('Name', '')}", placed(spec)
@@ -237,9 +238,9 @@ class ServiceCalls:
         auth = (await self._credentials(spec)).header
         await self._update(service, version, placed(spec) if is_placed else spec, auth)
 
-    async def _service(self, service: str) -> decode_swarm.ServiceAnswer:
+    async def _service(self, service: str) -> decode.ServiceAnswer:
         what, path = f"read service {service}", f"services/{quote(service)}"
-        return await self._http.read(what, path, decode_swarm.ServiceAnswer)
+        return await self._http.read(what, path, decode.ServiceAnswer)
 
     async def _update(self, service: str, version: int, body: JsonObject, auth: str) -> None:
         what, path = f"update service {service}", f"services/{quote(service)}/update"
@@ -258,18 +259,16 @@ class ServiceCalls:
     async def earlier_specs(self, service: str) -> Mapping[str, JsonObject]:
         what = f"read the earlier specs of service {service}"
         answer = await self._http.read(what, f"services/{quote(service)}", _ServiceHistory)
-        tasks = await self._http.read(
-            what, "tasks", list[decode_swarm.TaskAnswer], filters_query({"service": [service]})
-        )
+        tasks = await self._http.read(what, "tasks", list[decode.TaskAnswer], filters_query({"service": [service]}))
         # Tasks of one template may differ in their placement. The last one wins, so it must be one that found a node.
         tasks.sort(key=lambda task: (task.status.state == "running", bool(task.node_id), task.created_at))
         specs: list[dict[str, Any]] = [answer.spec | {"TaskTemplate": json.decode(task.spec)} for task in tasks]
         specs += [answer.previous_spec] if answer.previous_spec else []
-        return {decode_swarm.read_service(decode_swarm.ServiceAnswer("", spec)).template: spec for spec in specs}
+        return {decode.read_service(decode.ServiceAnswer("", spec)).template: spec for spec in specs}
 
     async def tasks(self, filters: Filters) -> Sequence[Task]:
-        answers = await self._http.read("list tasks", "tasks", list[decode_swarm.TaskAnswer], filters_query(filters))
-        return [decode_swarm.read_task(answer) for answer in answers]
+        answers = await self._http.read("list tasks", "tasks", list[decode.TaskAnswer], filters_query(filters))
+        return [decode.read_task(answer) for answer in answers]
 
 
 def placed(spec: JsonObject) -> JsonObject:
@@ -312,13 +311,11 @@ class SwarmCalls:
         self._http = connection
 
     async def join_tokens(self) -> JoinTokens:
-        return decode_swarm.read_tokens(
-            await self._http.read("read the join tokens", "swarm", decode_swarm.SwarmAnswer)
-        )
+        return decode.read_tokens(await self._http.read("read the join tokens", "swarm", decode.SwarmAnswer))
 
     async def rotate_join_tokens(self, roles: Collection[Role]) -> None:
         what = "rotate the join tokens"
-        answer = await self._http.read(what, "swarm", decode_swarm.SwarmSpecAnswer)
+        answer = await self._http.read(what, "swarm", decode.SwarmSpecAnswer)
         parameters = [("version", str(answer.version.index)), *((_ROTATE[role], "true") for role in roles)]
         await self._http.act(what, "POST", "swarm/update", parameters, body=answer.spec)
 
@@ -334,21 +331,21 @@ class SwarmCalls:
         await self._http.act(what, "POST", "swarm/init", body={**addresses, "ForceNewCluster": True})
 
     async def swarm_labels(self) -> SwarmLabels:
-        return decode_swarm.read_swarm_labels(
-            await self._http.read("read the Swarm's labels", "swarm", decode_swarm.SwarmSpecAnswer)
+        return decode.read_swarm_labels(
+            await self._http.read("read the Swarm's labels", "swarm", decode.SwarmSpecAnswer)
         )
 
     async def update_swarm_labels(self, version: int, labels: Mapping[str, str]) -> None:
         """Sends the whole spec back, including unknown fields, because omitted fields are reset."""
         what = "update the Swarm's labels"
-        answer = await self._http.read(what, "swarm", decode_swarm.SwarmSpecAnswer)
+        answer = await self._http.read(what, "swarm", decode.SwarmSpecAnswer)
         _check_version(what, answer.version.index, version)
         body = answer.spec | {"Labels": dict(labels)}
         await self._http.act(what, "POST", "swarm/update", [("version", str(version))], body=body)
 
     async def nodes(self, filters: Filters | None = None) -> Sequence[Node]:
-        answers = await self._http.read("list nodes", "nodes", list[decode_swarm.NodeAnswer], filters_query(filters))
-        return [decode_swarm.read_node(answer) for answer in answers]
+        answers = await self._http.read("list nodes", "nodes", list[decode.NodeAnswer], filters_query(filters))
+        return [decode.read_node(answer) for answer in answers]
 
     async def update_node(
         self,
@@ -361,7 +358,7 @@ class SwarmCalls:
     ) -> None:
         """Reads the spec first, because omitted fields are erased (semantics.md N26)."""
         what = f"update node {node}"
-        answer = await self._http.read(what, f"nodes/{quote(node)}", decode_swarm.NodeSpecAnswer)
+        answer = await self._http.read(what, f"nodes/{quote(node)}", decode.NodeSpecAnswer)
         _check_version(what, answer.version.index, version)
         changes: dict[str, Json] = {"Availability": availability, "Role": role, "Labels": labels}
         body = answer.spec | {name: value for name, value in changes.items() if value is not None}

@@ -17,7 +17,7 @@ import aiohttp
 from aiohttp import AddrInfoType
 from aiohttp.client_exceptions import UnixClientConnectorError
 
-from skep.docker.errors import UnreachableError
+from skep.docker.decode import UnreachableError
 from skep.docker.tls import RenewingContext, hung_up_fault, tls_fault
 from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, SshConnector, TunnelConnector, split_exec_endpoint
 from skep.docker.tunnels import SCHEME as EXEC

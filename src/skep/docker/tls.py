@@ -4,7 +4,7 @@ import ssl
 from pathlib import Path
 from typing import Any
 
-from skep.docker.errors import UnreachableError
+from skep.docker.decode import UnreachableError
 from skep.files import Stamps, stamps, unreadable
 from skep.http_client import trusting
 from skep.model.engine import TlsFiles

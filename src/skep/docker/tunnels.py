@@ -18,7 +18,7 @@ from typing import IO, TYPE_CHECKING, Any
 import aiohttp
 
 from skep.docker.aiodocker_import import aiodocker
-from skep.docker.errors import UnreachableError
+from skep.docker.decode import UnreachableError
 from skep.http_client import BoundedResponse
 from skep.model.errors import Fault, InvalidError
 from skep.specs.endpoints import SshTarget

@@ -1,16 +1,15 @@
 """Evaluates placement constraints, in the same way for Swarm nodes and plain Engines."""
 
 import re
-from collections.abc import Iterable, Iterator
 
-from skep.model.engine import ARCHITECTURES, Node, architecture
+from skep.model.engine import Node, architecture
 from skep.model.spec import WorkloadSpec
 
 ENGINE_LABEL = "engine.labels."
 _NODE_LABEL = "node.labels."
 
 _CONSTRAINT = re.compile(r"\s*(\S+?)\s*(==|!=)\s*(.*?)\s*")
-_ARCHITECTURE = "node.platform.arch"
+ARCHITECTURE_KEY = "node.platform.arch"
 
 
 def constraint_parts(constraint: str) -> tuple[str, str, str]:
@@ -23,22 +22,9 @@ def is_met(constraint: str, value: str | None) -> bool:
     """Whether `value` (None if unset) meets the constraint. Ignores case like SwarmKit, and accepts every name of an
     architecture."""
     key, operator, wanted = constraint_parts(constraint)
-    if value is not None and key.lower() == _ARCHITECTURE:
+    if value is not None and key.lower() == ARCHITECTURE_KEY:
         value, wanted = architecture(value), architecture(wanted)
     return (value is not None and value.lower() == wanted.lower()) == (operator == "==")
-
-
-def for_swarm(constraints: Iterable[str]) -> Iterator[str]:
-    """Translate constraints for Swarm, which knows architectures only by their kernel names."""
-    for constraint in constraints:
-        key, operator, value = constraint_parts(constraint)
-        names = [kernels for kernels, images in ARCHITECTURES.items() if images == architecture(value)]
-        if key.lower() != _ARCHITECTURE or not names or names == [value.lower()]:
-            yield constraint
-        elif operator == "==":
-            yield f"{key}=={names[0]}"
-        else:
-            yield from (f"{key}!={name}" for name in names)
 
 
 def may_run(spec: WorkloadSpec, node: Node) -> bool:
@@ -58,7 +44,7 @@ def _holds(constraint: str, node: Node) -> bool:
         "node.hostname": node.hostname,
         "node.role": node.role,
         "node.platform.os": node.os_type,
-        _ARCHITECTURE: node.architecture,
+        ARCHITECTURE_KEY: node.architecture,
     }
     lower = key.lower()
     if lower.startswith(_NODE_LABEL):

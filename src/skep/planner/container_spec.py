@@ -251,23 +251,6 @@ def rollout_limits(size: int, engines: int, one_each: bool, updating: Rolling) -
     return (surge, unavailable) if surge else (0, max(1, unavailable))
 
 
-# --- Unsupported fields
-
-
-def swarm_refusal(spec: WorkloadSpec) -> str:
-    """One sentence for each field that Swarm mode does not support. The text is part of the fingerprint."""
-    asked = {
-        "Privileged: Swarm mode has no privileged containers": spec.privileged,
-        "Devices: Swarm mode gives no devices to containers": bool(spec.devices),
-        "Restart.MaxAttempts: Swarm mode does not tell when it gives up a job": spec.restart.once
-        and spec.restart.attempts_max > 1,
-        "GPUs: Swarm mode takes no requests for GPUs": spec.gpus is not None,
-    }
-    return "; ".join(
-        f"{told}; run it on plain Engines, or leave the field out" for told, is_asked in asked.items() if is_asked
-    )
-
-
 def refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
     """One sentence for each field that these engines do not support. The text is part of the fingerprint."""
     return "; ".join(filter(None, (*_permanent_refusals(spec, engines), _network_refusal(spec, engines))))
@@ -331,31 +314,6 @@ def _api(engine: EngineState) -> tuple[int, ...]:
     """The API version as numbers. An unreadable version counts as old."""
     parts = engine.api_version.split(".")
     return tuple(map(int, parts)) if all(p.isdecimal() for p in parts) else (0,)
-
-
-def endpoint_refusal(kind: ClusterKind, cluster: str, engines: Sequence[EngineState]) -> str:
-    """The reason why a cluster's endpoints cannot run workloads, with advice; empty if they can."""
-    told = [e for e in engines if e.kind is not ClusterKind.UNKNOWN]
-    if kind is ClusterKind.WORKER:
-        return f"cluster {cluster} lists only workers of a Swarm ({_sources(told)}): list the managers instead"
-    if kind is ClusterKind.MIXED:
-        kinds = ", ".join(f"{e.source} is {_KINDS[e.kind]} {e.cluster_id[:8]}".rstrip() for e in told)
-        return f"the endpoints of cluster {cluster} don't belong together: {kinds}; put them in separate clusters"
-    return ""
-
-
-_KINDS = {
-    ClusterKind.UNKNOWN: "unreachable",
-    ClusterKind.ENGINE: "a plain Engine",
-    ClusterKind.SWARM: "a manager of Swarm",
-    ClusterKind.WORKER: "a worker of a Swarm",
-    ClusterKind.CLASSIC: "a classic Swarm",
-    ClusterKind.MIXED: "of mixed kinds",
-}
-
-
-def _sources(engines: Iterable[EngineState]) -> str:
-    return ", ".join(e.source for e in engines)
 
 
 # --- Observed containers

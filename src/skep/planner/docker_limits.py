@@ -1,6 +1,6 @@
 """Finds values in a well-formed workload that Docker would reject, before a cluster is contacted.
 
-Only new input is checked; for stored specs, the cluster reports its own error. The limits are those of Docker Engine
+`faults_on` checks new input only: for stored specs, the cluster reports the error. Limits are those of Docker Engine
 20.10 to 28.5 and of SwarmKit (manager/controlapi/service.go, manager/constraint/constraint.go).
 """
 
@@ -8,7 +8,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from skep.model.engine import ClusterKind
+from skep.model.engine import ClusterKind, EngineState
 from skep.model.errors import Fault
 from skep.model.placeholders import OF_NODES, asked_for
 from skep.model.spec import Mount, WorkloadSpec
@@ -129,3 +129,48 @@ def _constraints(constraints: Iterable[str]) -> Iterator[Fault]:
                 ": - _ . / * ( ) ? + |, without quotes",
                 f"Constraints[{index}]",
             )
+
+
+# --- Holds for stored specs
+
+
+# --- Unsupported fields
+
+
+def swarm_refusal(spec: WorkloadSpec) -> str:
+    """One sentence for each field that Swarm mode does not support. The text is part of the fingerprint."""
+    asked = {
+        "Privileged: Swarm mode has no privileged containers": spec.privileged,
+        "Devices: Swarm mode gives no devices to containers": bool(spec.devices),
+        "Restart.MaxAttempts: Swarm mode does not tell when it gives up a job": spec.restart.once
+        and spec.restart.attempts_max > 1,
+        "GPUs: Swarm mode takes no requests for GPUs": spec.gpus is not None,
+    }
+    return "; ".join(
+        f"{told}; run it on plain Engines, or leave the field out" for told, is_asked in asked.items() if is_asked
+    )
+
+
+def endpoint_refusal(kind: ClusterKind, cluster: str, engines: Sequence[EngineState]) -> str:
+    """The reason why a cluster's endpoints cannot run workloads, with advice; empty if they can."""
+    told = [e for e in engines if e.kind is not ClusterKind.UNKNOWN]
+    if kind is ClusterKind.WORKER:
+        return f"cluster {cluster} lists only workers of a Swarm ({_sources(told)}): list the managers instead"
+    if kind is ClusterKind.MIXED:
+        kinds = ", ".join(f"{e.source} is {_KINDS[e.kind]} {e.cluster_id[:8]}".rstrip() for e in told)
+        return f"the endpoints of cluster {cluster} don't belong together: {kinds}; put them in separate clusters"
+    return ""
+
+
+_KINDS = {
+    ClusterKind.UNKNOWN: "unreachable",
+    ClusterKind.ENGINE: "a plain Engine",
+    ClusterKind.SWARM: "a manager of Swarm",
+    ClusterKind.WORKER: "a worker of a Swarm",
+    ClusterKind.CLASSIC: "a classic Swarm",
+    ClusterKind.MIXED: "of mixed kinds",
+}
+
+
+def _sources(engines: Iterable[EngineState]) -> str:
+    return ", ".join(e.source for e in engines)

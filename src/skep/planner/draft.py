@@ -5,7 +5,7 @@ from dataclasses import replace
 from functools import cached_property
 
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Reason
-from skep.model.state import Failure, Life, Member
+from skep.model.state import Failure, Life, Member, Role
 from skep.planner import members, placement, quorum
 from skep.planner.members import ENDED, Census, is_current, is_own_machine, proven_s
 from skep.planner.placement import Places
@@ -126,8 +126,8 @@ class Draft:
 
     def try_change(self, action: Action) -> bool:
         """Add the action. If it would risk the quorum, note the reason instead."""
-        refusal = quorum.refusal(self.census, self.actions, action)
-        if refusal is not None:
+        is_manager = self.census.desired.role is Role.MANAGER
+        if is_manager and (refusal := quorum.refusal(self.census, self.actions, action)):
             self._notes[refusal] = None
             return False
         self._count(action)

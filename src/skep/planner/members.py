@@ -14,7 +14,7 @@ settled template: the last template that was fully rolled out. Until a new membe
 import math
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from skep.model.plan import REMOVALS, ActionKind
@@ -395,3 +395,39 @@ def _duplicates(census: Census) -> Mapping[str, int]:
 
 def _restarts(census: Census) -> Mapping[str | None, int]:
     return {f.subject: f.count for f in census.ledger.failures if is_exit_count(f)}
+
+
+# --- Jobs
+
+
+def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
+    """Add a job's new completions to the ledger. Containers stopped by skep do not count (W54).
+
+    Completions belong to one template. They are stored because the container may be removed or its engine lost. A hold
+    keeps them: a temporary refusal changes the fingerprint, though not the template.
+    """
+    if not desired.once:
+        return replace(ledger, completed=(), completed_of="")
+    if desired.hold and ledger.completed_of not in ("", desired.fingerprint):
+        return ledger
+    leaving = {e.member for e in ledger.entries if e.kind in REMOVALS}
+    ended = {
+        m.slot
+        for m in observed.members
+        if m.completed and m.slot and m.id not in leaving and is_current(desired, m) and number_of(m.slot)
+    }
+    known = set(ledger.completed) if ledger.completed_of == desired.fingerprint else set()
+    slots = sorted(known | {slot for slot in ended if slot}, key=int)
+    return replace(ledger, completed=tuple(slots), completed_of=desired.fingerprint)
+
+
+def remaining(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
+    """Subtract a job's completed slots from the desired state.
+
+    A slot with a live container is not done: the list may be stale, and a second run after a lost engine may finish.
+    """
+    if not desired.once or desired.removed or ledger.completed_of != desired.fingerprint:
+        return desired
+    occupied = {m.slot for m in observed.members if m.life not in ENDED and is_current(desired, m)}
+    done = frozenset([slot for slot in ledger.completed if slot not in occupied][: desired.size])
+    return replace(desired, size=desired.size - len(done), done=done)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Reason
-from skep.model.state import Member, Role
+from skep.model.state import Member
 from skep.planner.members import Census
 
 CHANGES = REMOVALS | {ActionKind.CREATE}
@@ -38,7 +38,7 @@ def may_remove_reachable(reachable: int, members: int, target: int, *, overridde
 
 
 def refusal(census: Census, drafted: Sequence[Action], action: Action) -> Note | None:
-    """The reason why this action may not join the `drafted` ones; None if it may. Only managers are restricted."""
+    """The reason why this action on managers may not join the `drafted` ones; None if it may."""
     why = _why_not(census, drafted, action)
     kind = NoteKind.ROLL_REFUSED if why.endswith(_NO_SPARE) else NoteKind.WAITING_FOR_QUORUM
     return Note(kind, action.member or action.slot or "", why) if why else None
@@ -46,7 +46,7 @@ def refusal(census: Census, drafted: Sequence[Action], action: Action) -> Note |
 
 def _why_not(census: Census, drafted: Sequence[Action], action: Action) -> str:
     desired = census.desired
-    if desired.role is not Role.MANAGER or not desired.formed or desired.removed or action.kind not in CHANGES:
+    if not desired.formed or desired.removed or action.kind not in CHANGES:
         return ""
     if any(e.kind in CHANGES for e in census.ledger.entries) or any(a.kind in CHANGES for a in drafted):
         return "another manager change is under way"  # N2

@@ -1,11 +1,9 @@
-"""Plans numbered replicas: fills slots, removes exited containers and tracks job completions."""
+"""Plans numbered replicas: fills slots and removes exited containers."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 from itertools import count, islice
 
 from skep.model.plan import REMOVALS, ActionKind, NoteKind, Reason
-from skep.model.state import Desired, Ledger, Observed
 from skep.planner import members
 from skep.planner.draft import Draft
 from skep.planner.members import (
@@ -187,39 +185,3 @@ def remove_exited(draft: Draft) -> None:
         is_last = member.slot is not None and last[member.slot] is member
         if not is_last or member.slot not in used:
             draft.remove(member, Reason.DEAD, limit=census.desired.limits.parallel)
-
-
-# --- Jobs
-
-
-def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
-    """Add a job's new completions to the ledger. Containers stopped by skep do not count (W54).
-
-    Completions belong to one template. They are stored because the container may be removed or its engine lost. A hold
-    keeps them: a temporary refusal changes the fingerprint, though not the template.
-    """
-    if not desired.once:
-        return replace(ledger, completed=(), completed_of="")
-    if desired.hold and ledger.completed_of not in ("", desired.fingerprint):
-        return ledger
-    leaving = {e.member for e in ledger.entries if e.kind in REMOVALS}
-    ended = {
-        m.slot
-        for m in observed.members
-        if m.completed and m.slot and m.id not in leaving and is_current(desired, m) and number_of(m.slot)
-    }
-    known = set(ledger.completed) if ledger.completed_of == desired.fingerprint else set()
-    slots = sorted(known | {slot for slot in ended if slot}, key=int)
-    return replace(ledger, completed=tuple(slots), completed_of=desired.fingerprint)
-
-
-def remaining(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
-    """Subtract a job's completed slots from the desired state.
-
-    A slot with a live container is not done: the list may be stale, and a second run after a lost engine may finish.
-    """
-    if not desired.once or desired.removed or ledger.completed_of != desired.fingerprint:
-        return desired
-    occupied = {m.slot for m in observed.members if m.life not in ENDED and is_current(desired, m)}
-    done = frozenset([slot for slot in ledger.completed if slot not in occupied][: desired.size])
-    return replace(desired, size=desired.size - len(done), done=done)

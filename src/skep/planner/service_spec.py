@@ -3,14 +3,15 @@
 import hashlib
 import json
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from skep.model import placeholders
+from skep.model.engine import ARCHITECTURES, architecture
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.spec import FileRef, HealthCheck, Mount, Port, Resources, Restart, Rolling, WorkloadSpec, share
-from skep.planner import constraints
+from skep.planner.constraints import ARCHITECTURE_KEY, constraint_parts
 
 STATE_LABEL = "swarm.cluster.state"
 """The state manager's label, set on the service and its containers (W20)."""
@@ -82,9 +83,7 @@ def render(spec: WorkloadSpec, image: str, controller: str, names: Names, format
     template: dict[str, Json] = {
         "ContainerSpec": _container(spec, image, names, format),
         "Resources": _resources(spec.resources),
-        "Placement": {
-            "Constraints": list(constraints.for_swarm(spec.constraints) if format >= 2 else spec.constraints)
-        },
+        "Placement": {"Constraints": list(_swarm_constraints(spec.constraints) if format >= 2 else spec.constraints)},
         "Networks": [{"Target": names.networks[n]} for n in spec.networks],
     }
     if spec.restart != Restart():
@@ -139,9 +138,7 @@ def _fits_nowhere(template: Json) -> bool:
     assert isinstance(template, Mapping) and isinstance(template["Placement"], Mapping)
     asked = template["Placement"]["Constraints"]
     assert isinstance(asked, list)
-    return any(
-        constraints.constraint_parts(one)[1] == "==" and [*constraints.for_swarm([one])] != [one] for one in asked
-    )
+    return any(constraint_parts(one)[1] == "==" and [*_swarm_constraints([one])] != [one] for one in asked)
 
 
 def update_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]:
@@ -433,3 +430,21 @@ def merged_labels(live: Json, ours: Json) -> dict[str, Json]:
     theirs.pop(LABELS_LABEL, None)
     assert isinstance(ours, Mapping)
     return {**theirs, **ours}
+
+
+def canary_name(workload: str) -> str:
+    """The canary's service name. It fits Swarm's limit of 63 characters."""
+    return f"{workload[:48].rstrip('-_')}-canary-{hashlib.sha256(workload.encode()).hexdigest()[:6]}"
+
+
+def _swarm_constraints(constraints: Iterable[str]) -> Iterator[str]:
+    """Translate constraints for Swarm, which knows architectures only by their kernel names."""
+    for constraint in constraints:
+        key, operator, value = constraint_parts(constraint)
+        names = [kernels for kernels, images in ARCHITECTURES.items() if images == architecture(value)]
+        if key.lower() != ARCHITECTURE_KEY or not names or names == [value.lower()]:
+            yield constraint
+        elif operator == "==":
+            yield f"{key}=={names[0]}"
+        else:
+            yield from (f"{key}!={name}" for name in names)

@@ -25,20 +25,21 @@ from skep.model.spec import (
 )
 from skep.specs import short_forms
 from skep.specs.devices import DevicePart, GpusPart, expand_device, expand_gpus
-from skep.specs.fields import (
+from skep.specs.schema import (
     COUNT_MAX,
     OCTAL,
     ByteSize,
     Duration,
     Image,
     Name,
+    Properties,
+    Short,
     duration_s,
     objects,
     size_bytes,
     twice,
     validated_by,
 )
-from skep.specs.schema import Properties, Short
 from skep.specs.short_forms import VARIABLE, constraint_fault, label_fault
 
 # --- Rollout settings

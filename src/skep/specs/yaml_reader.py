@@ -22,7 +22,6 @@ from ruamel.yaml.events import (
 )
 
 from skep.model.errors import Fault
-from skep.specs.fields import OCTAL, is_file_mode
 from skep.specs.json_reader import (
     DEPTH_MAX,
     JSON_NUMBER,
@@ -36,6 +35,7 @@ from skep.specs.json_reader import (
     scalar_fault,
     string_fault,
 )
+from skep.specs.schema import OCTAL, is_file_mode
 
 TEXT_MAX = 256 * 1024
 """Characters in one YAML file. ruamel reads ordinary text at 270 kB/s. An unterminated tag takes quadratic time: 1.3 s

@@ -19,10 +19,9 @@ from skep.model.errors import BugError, Fault, InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceSpec
 from skep.plugins.registry import GROUP_TAG
-from skep.specs.fields import ByteSize
 from skep.specs.go_json import GoDecodeError, fields
 from skep.specs.redaction import redacted
-from skep.specs.schema import Properties, read
+from skep.specs.schema import ByteSize, Properties, read
 
 log = structlog.get_logger()
 
