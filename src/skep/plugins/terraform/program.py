@@ -248,6 +248,8 @@ def _read(file: BinaryIO) -> bytes:
 
 async def _wait_for_exit(process: "subprocess.Popen[bytes]") -> int:
     """Wait for the exit without a thread. An asyncio subprocess would be killed when the loop closes."""
+    if process.returncode is not None:  # send_signal reaps a process that has just exited
+        return process.returncode
     loop, ended = asyncio.get_running_loop(), asyncio.Event()
     descriptor = os.pidfd_open(process.pid)
     loop.add_reader(descriptor, ended.set)
