@@ -6,6 +6,7 @@ from itertools import count
 import pytest
 
 from skep.model.plan import REMOVALS, Action, ActionKind
+from skep.model.spec import Key
 from skep.model.state import Desired, Health, Ledger, Life, Member, Observed
 from skep.planner.planner import member_effects, plan, replica_effects
 from tests.planner.notation import NEW, cattle, managers, numbered, observed, pets
@@ -97,3 +98,8 @@ def test_a_roll_that_is_paused_replaces_nothing() -> None:
 def test_replicas_of_a_service(there: int, wanted: int, replaced: bool, told: str) -> None:
     effects = replica_effects(there, wanted, current=0 if replaced else there)
     assert ", ".join(f"{one.effect} {one.count}" for one in effects) == told
+
+
+def test_a_workload_on_an_unreachable_cluster_counts_containers() -> None:
+    unresolved = Desired(Key.parse("workload/web"), 1, 3, "")
+    assert member_effects(unresolved, Observed(), Ledger()) == replica_effects(0, 3, current=0)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Plan, Reason
+from skep.model.spec import Kind
 from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
 from skep.model.views import EffectView
 from skep.planner import health, replicas, rollout
@@ -258,7 +259,7 @@ CONTAINER = "container"
 def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tuple[EffectView, ...]:
     """The total effect on machines, or on containers of plain Engines. A plan has only the next steps."""
     census = take(desired, observed, ledger)
-    what = CONTAINER if desired.numbered else MACHINE
+    what = CONTAINER if desired.key.kind is Kind.WORKLOAD else MACHINE
     coming = len(census.creating)
     if desired.slots is None:
         kept, surplus = _cattle(census)
