@@ -276,7 +276,7 @@ def test_a_roll_has_the_room_that_was_asked_for(
             {"constraints": ("node.role==worker", "node.labels.a!=b", "node.ip==1", "node.id==1")},
             "Constraints: node.role==worker, node.labels.a!=b, node.ip==1: only a Swarm gives its nodes roles",
         ),
-        ({"networks": ("front", "back")}, "takes one network for a container, and so does alpha (1.41); name one"),
+        ({"networks": ("front", "back")}, "takes one network for a container; list one, or upgrade alpha (1.41)"),
         ({"networks": ("a", "b"), "constraints": ("node.hostname==beta",)}, ""),
         ({"secrets": (FileRef("key"),), "configs": (FileRef("conf"),)}, "; Configs: "),
     ],

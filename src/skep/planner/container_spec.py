@@ -252,7 +252,7 @@ def rollout_limits(size: int, engines: int, one_each: bool, updating: Rolling) -
 
 
 def refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
-    """One sentence for each field that these engines do not support. The text is part of the fingerprint."""
+    """One sentence for each field that these engines do not support."""
     return "; ".join(filter(None, (*_permanent_refusals(spec, engines), _network_refusal(spec, engines))))
 
 
@@ -279,10 +279,10 @@ def _classic_refused(spec: WorkloadSpec, engines: Iterable[EngineState]) -> tupl
     if not any(e.kind is ClusterKind.CLASSIC for e in engines):
         return ()
     everywhere = (
-        "Mode: a classic Swarm manager chooses the node of each container, and so global can't be had; give a Count, "
-        "or make a cluster of its engines"
+        "Mode: a classic Swarm manager chooses the node of each container, so global is unsupported; set Count, "
+        "or list its engines as a cluster"
     )
-    twice = f"Labels.{RESCHEDULE_LABEL}: skep makes what is lost anew, and the manager would do it too; leave it out"
+    twice = f"Labels.{RESCHEDULE_LABEL}: skep already replaces lost containers; remove this label"
     is_twice = any(name == RESCHEDULE_LABEL for name, _ in spec.labels)
     return (everywhere if spec.mode == "global" else "", twice if is_twice else "")
 
@@ -307,7 +307,7 @@ def _network_refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
     if len(spec.networks) < 2 or not old:
         return ""
     names = ", ".join(f"{e.source} ({e.api_version})" for e in old)
-    return f"Networks: Docker before 25 (API 1.44) takes one network for a container, and so does {names}; name one"
+    return f"Networks: Docker before 25 (API 1.44) takes one network for a container; list one, or upgrade {names}"
 
 
 def _api(engine: EngineState) -> tuple[int, ...]:

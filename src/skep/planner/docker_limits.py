@@ -138,7 +138,7 @@ def _constraints(constraints: Iterable[str]) -> Iterator[Fault]:
 
 
 def swarm_refusal(spec: WorkloadSpec) -> str:
-    """One sentence for each field that Swarm mode does not support. The text is part of the fingerprint."""
+    """One sentence for each field that Swarm mode does not support."""
     asked = {
         "Privileged: Swarm mode has no privileged containers": spec.privileged,
         "Devices: Swarm mode gives no devices to containers": bool(spec.devices),
