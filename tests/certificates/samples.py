@@ -23,12 +23,12 @@ def with_ca(path: Path) -> CertificateFolder:
     return made
 
 
-def server(folder: CertificateFolder, name: str = "node", *addresses: str) -> Listed:
-    return folder.make(name, wanted(name, SERVER, addresses=addresses), NOW_S, 365)
+def server(folder: CertificateFolder, name: str = "node", *addresses: str, now_s: float = NOW_S) -> Listed:
+    return folder.make(name, wanted(name, SERVER, addresses=addresses), now_s, 365)
 
 
-def client(folder: CertificateFolder, name: str = "ann", role: str = "admin") -> Listed:
-    return folder.make(name, wanted(name, CLIENT, role), NOW_S, 365)
+def client(folder: CertificateFolder, name: str = "ann", role: str = "admin", now_s: float = NOW_S) -> Listed:
+    return folder.make(name, wanted(name, CLIENT, role), now_s, 365)
 
 
 def openssl(*words: str | Path) -> str:
@@ -92,7 +92,7 @@ KEYS = {
 
 
 def by_openssl(place: Path, *words: str) -> CertificateFolder:
-    """A CA as people make it by hand."""
+    """A CA as people make it by hand. It starts at the real time, which may be long after NOW_S."""
     place.mkdir()
     openssl(
         "req", "-x509", "-nodes", "-subj", "/CN=ours", "-days", "900", "-keyout", place / "ca-key.pem", "-out",

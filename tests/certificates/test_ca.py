@@ -166,7 +166,7 @@ def test_a_server_that_is_found_nowhere_is_refused() -> None:
 @pytest.mark.parametrize("kind", KEYS)
 def test_a_ca_of_openssl_can_be_used(tmp_path: Path, kind: str) -> None:
     folder = by_openssl(tmp_path / "ca", *KEYS[kind], "-addext", "keyUsage=critical,keyCertSign,cRLSign")
-    node, ann = server(folder), client(folder)
+    node, ann = server(folder, now_s=time.time()), client(folder, now_s=time.time())
     assert handshake(node, ann, "node") == ("node", "ann")
     assert [one.state for one in folder.listed(time.time())] == ["valid"] * 3
     with pytest.raises(RefusedError):
@@ -183,7 +183,7 @@ def test_a_ca_that_calls_its_key_otherwise_is_named_as_it_calls_itself(tmp_path:
         "keyUsage=critical,keyCertSign,cRLSign",
     ]
     folder = by_openssl(tmp_path / "ca", *KEYS["P-384"], *more)
-    ann = client(folder)
+    ann = client(folder, now_s=time.time())
     assert "01:02:03:04" in openssl("x509", "-in", f"{ann.path}/cert.pem", "-noout", "-ext", "authorityKeyIdentifier")
     told = openssl("verify", "-purpose", "sslclient", "-CAfile", f"{ann.path}/ca.pem", f"{ann.path}/cert.pem")
     assert told.endswith("OK\n")
@@ -201,7 +201,7 @@ def test_a_ca_of_docker_machine_can_be_used(tmp_path: Path) -> None:
     openssl("rsa", "-traditional", "-in", key, "-out", key)
     assert key.read_text().startswith("-----BEGIN RSA PRIVATE KEY-----")
     assert "Subject Key Identifier" not in openssl("x509", "-in", folder.path / "ca.pem", "-noout", "-text")
-    ann = client(folder)
+    ann = client(folder, now_s=time.time())
     assert openssl("verify", "-purpose", "sslclient", "-CAfile", f"{ann.path}/ca.pem", f"{ann.path}/cert.pem").endswith(
         "OK\n"
     )
