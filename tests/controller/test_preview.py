@@ -9,9 +9,10 @@ from skep.controller.backend import Resolved
 from skep.controller.clusters import Topology
 from skep.controller.preview import EffectPredictor, Preview
 from skep.controller.reconciler import Actions, Reconciler
-from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, next_document
+from skep.controller.revisions import is_automatic
 from skep.model.spec import FileRef, Key, WorkloadSpec
-from skep.model.state import Record
+from skep.model.state import Record, Revision
 from skep.model.views import PlanView
 from skep.plugins.registry import PluginRegistry
 from skep.specs.canonical import to_json
@@ -143,3 +144,10 @@ def test_one_that_is_applied_again_while_it_is_removed_begins_anew() -> None:
         assert [(a.kind, a.reason) for a in shown.actions] == [("create", "Outdated")]
 
     benched(body)
+
+
+def test_a_plan_after_an_automatic_rollback_is_not_a_rollback() -> None:
+    text = to_json(WEB)
+    rolled_back = SpecDocument(WEB.key, "u", 3, False, text, (Revision(3, "skep", 0.0, text, automatic=True),))
+    assert is_automatic(rolled_back)
+    assert not is_automatic(next_document(WEB.key, text, rolled_back, uid="", adopt=False, resolve=False))

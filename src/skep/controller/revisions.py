@@ -84,7 +84,8 @@ def same_but_for_count(one: bytes, other: bytes) -> bool:
 
 def is_automatic(document: SpecDocument) -> bool:
     """Whether the newest generation is an automatic rollback (W47)."""
-    return bool(document.history) and document.history[0].automatic
+    # A dry run raises the generation without extending the history.
+    return any(last.automatic and last.generation == document.generation for last in document.history[:1])
 
 
 def failure_action(document: SpecDocument, spec: WorkloadSpec) -> Literal["", "pause", "rollback"]:
