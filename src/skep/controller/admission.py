@@ -483,7 +483,7 @@ class ConflictCheck:
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
         """Raise RefusedError with one line for each conflict."""
-        stored = {document.key: document for document in await self._catalog.list() if not document.removed}
+        stored = [document for document in await self._catalog.list() if not document.removed]
         workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
         groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
         conflicts = [
@@ -495,10 +495,10 @@ class ConflictCheck:
         if conflicts:
             raise RefusedError("\n".join(conflicts))
 
-    def _of_groups(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> Iterator[str]:
+    def _of_groups(self, specs: Sequence[GroupSpec], stored: Sequence[SpecDocument]) -> Iterator[str]:
         if not specs:
             return
-        before = {spec.key: spec for spec in _groups(stored.values())}
+        before = {spec.key: spec for spec in _groups(stored)}
         applied = {spec.key for spec in specs}
         there = {key: spec for key, spec in before.items() if key not in applied}
         for spec in sorted(specs, key=lambda one: one.key not in before):
@@ -508,11 +508,11 @@ class ConflictCheck:
                     yield f"group {spec.id} conflicts with group {other.id}: {why}"
             there[spec.key] = spec
 
-    async def _of_machines(self, specs: Sequence[GroupSpec], stored: Mapping[Key, SpecDocument]) -> list[str]:
+    async def _of_machines(self, specs: Sequence[GroupSpec], stored: Sequence[SpecDocument]) -> list[str]:
         """Check addresses that no spec lists: their group has a Size, was freed, or belongs to a lost state."""
         if not specs:
             return []
-        before = {spec.id: spec.allocation for spec in _groups(stored.values())}
+        before = {spec.id: spec.allocation for spec in _groups(stored)}
         after = before | {spec.id: spec.allocation for spec in specs}
         # These groups give up every address that their specs do not name.
         yielding = {id for id, allocation in after.items() if allocation.logical_ids or not allocation.count}
@@ -578,16 +578,15 @@ class ConflictCheck:
             return False
 
     async def _of_workloads(
-        self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]
+        self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Sequence[SpecDocument]
     ) -> list[str]:
         """Find names that differ only in case. They conflict on a Swarm, but not on plain Engines."""
-        new = {spec.name: spec for spec in specs if spec.key not in stored}
-        if not new:
-            return []
-        names: dict[str, list[str]] = {name.casefold(): [] for name in new}
-        for name in (*(key.name for key in stored if key.kind == "workload"), *new):
-            if name.casefold() in names:
-                names[name.casefold()].append(name)
+        names: dict[str, list[str]] = {spec.name.casefold(): [] for spec in specs}
+        alike = [d.key.name for d in stored if d.key.name.casefold() in names and d.key.kind is Kind.WORKLOAD]
+        known = set(alike)
+        new = dict.fromkeys(spec.name for spec in specs if spec.name not in known)
+        for name in (*alike, *new):
+            names[name.casefold()].append(name)
         twins = [(first, name) for first, *others in names.values() for name in others if name in new]
         if not twins:
             return []
@@ -600,18 +599,20 @@ class ConflictCheck:
         ]
 
     async def _of_ports(
-        self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]
+        self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Sequence[SpecDocument]
     ) -> list[str]:
         """Find ports published twice on a Swarm. Services can share a port only if all use host mode."""
         publishing = [spec for spec in specs if _published(spec)]
         if not publishing:
             return []
-        before = {spec.name: _published(spec) for spec in _publishing(stored.values())}
+        before = {spec.name: _published(spec) for spec in _publishing(stored)}
         there = {**before, **{spec.name: _published(spec) for spec in specs}}
         users: dict[str, list[str]] = {}
         for name, ports in there.items():
             for port in ports:
                 users.setdefault(port, []).append(name)
+        if all(len(users[port]) == 1 for spec in publishing for port in there[spec.name]):
+            return []
         places, conflicts = self._clusters(applied, stored), dict[tuple[str, frozenset[str]], str]()
         for spec in publishing:
             for port in there[spec.name]:
@@ -627,9 +628,10 @@ class ConflictCheck:
                         )
         return list(conflicts.values())
 
-    def _clusters(self, applied: Sequence[Spec], stored: Mapping[Key, SpecDocument]) -> Mapping[str, str]:
+    def _clusters(self, applied: Sequence[Spec], stored: Sequence[SpecDocument]) -> Mapping[str, str]:
         """Return the cluster of each workload after the apply."""
-        world = {**stored, **{s.key: SpecDocument(s.key, "", 0, False, to_json(s), ()) for s in applied}}
+        world = {document.key: document for document in stored}
+        world |= {s.key: SpecDocument(s.key, "", 0, False, to_json(s), ()) for s in applied}
         return {
             place.key.name: place.cluster for place in self._topology.places(_in_order(world)) if place.role is None
         }
