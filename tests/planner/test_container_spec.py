@@ -293,7 +293,7 @@ def test_what_engines_can_not_do_is_told_with_its_field(change: dict[str, Any], 
         ({}, ""),
         ({"labels": (("team", "blue"),)}, ""),
         ({"mode": "global"}, "Mode: a classic Swarm manager chooses the node of each container"),
-        ({"labels": ((RESCHEDULE_LABEL, '["on-node-failure"]'),)}, f"Labels.{RESCHEDULE_LABEL}: skep makes what is"),
+        ({"labels": ((RESCHEDULE_LABEL, '["on-node-failure"]'),)}, f"Labels.{RESCHEDULE_LABEL}: skep already replaces"),
     ],
 )
 def test_5_4_what_a_classic_swarm_can_not_do_or_would_do_too_is_told(change: dict[str, Any], words: str) -> None:
