@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 
-from skep.api.app import create_api
+from skep.api.routes import create_api
 from skep.api.server import ApiServer
 
 ROUNDS = 31

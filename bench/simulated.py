@@ -14,8 +14,8 @@ from tests.sim.controller import PlainSecrets
 from tests.sim.loop import SimClock
 from tests.sim.world import World as Simulated
 
-from skep.api.app import create_api
-from skep.api.interface import ImageName, Info
+from skep.api.control_plane_api import ImageName, Info
+from skep.api.routes import create_api
 from skep.api.server import ApiServer
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.control_plane import ControlPlane, Dependencies, Options

@@ -40,7 +40,7 @@ MAY_IMPORT = {
 """The layers and single modules that each layer may import, besides itself and the version in skep/__init__.py."""
 
 IMPURE = frozenset({"asyncio", "time", "random", "logging", "os", "pathlib", "socket", "subprocess", "threading"})
-PURE = frozenset({"model", "durations", "planner", "infrakit.codec", "infrakit.calls", "specs.go_json"})
+PURE = frozenset({"model", "durations", "planner", "infrakit.codec", "infrakit.rpc_messages", "specs.go_json"})
 """Layers and modules without I/O. Time and randomness are their inputs."""
 
 CLIENTS = _LIGHT | {"cli", "infrakit.cli"}

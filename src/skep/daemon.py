@@ -19,8 +19,8 @@ import structlog
 
 from skep import __version__
 from skep.api.access import LoopbackServer
-from skep.api.app import create_api
-from skep.api.interface import Info
+from skep.api.control_plane_api import Info
+from skep.api.routes import create_api
 from skep.api.server import ApiServer
 from skep.api.tls import Certificates, ServerFiles, TlsServer
 from skep.clock import SystemClock
@@ -39,15 +39,12 @@ from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.state import Limits
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.plugins import builtin
 from skep.plugins.docker.instances import DockerInstances
 from skep.plugins.file import FileInstances
 from skep.plugins.flavors.combo import ComboFlavor
-from skep.plugins.flavors.swarm import SwarmFlavor
-from skep.plugins.flavors.vanilla import VanillaFlavor
-from skep.plugins.flavors.zookeeper import ZookeeperFlavor
 from skep.plugins.registry import PluginRegistry, UnavailableInstances
-from skep.plugins.simulator import SimulatorInstances
-from skep.ports import Engine, Engines, FlavorPlugin, InstancePlugin
+from skep.ports import Engine, Engines, InstancePlugin
 from skep.settings import Settings
 from skep.settings.folders import home_or_root, plugins_folder
 from skep.store.sqlite import SqliteStore
@@ -192,12 +189,8 @@ async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) 
     own = _own_engine_or_error(settings, engines)
     static = StaticClusters(settings.clusters, engines, clock, wakeups.cluster_changed)
     clusters = ClusterRegistry(store, engines, clock, wakeups.cluster_changed, static)
-    instances: dict[str, InstancePlugin] = {
-        "instance-docker": await _docker_instances(settings, own, engines),
-        "instance-file": FileInstances(_files(settings)),
-        "instance-simulator": SimulatorInstances(clock),
-    }
-    flavors = _flavors(clusters, engines, clock)
+    instances = builtin.instances(await _docker_instances(settings, own, engines), _files(settings), clock)
+    flavors = builtin.flavors(clusters, engines, clock, UrlFetch())
     external = _external_plugins([*instances, *flavors, "flavor-combo"])
     stack.push_async_callback(external.close)
     # A combo looks up its flavors in this registry, and handles nested combos itself.
@@ -216,16 +209,6 @@ async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) 
         mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
     )
     return Daemon(world, _options(settings), settings, own)
-
-
-def _flavors(clusters: ClusterRegistry, engines: DockerEngines, clock: SystemClock) -> dict[str, FlavorPlugin]:
-    """The built-in flavors, except combo."""
-    fetch = UrlFetch()
-    return {
-        "flavor-swarm": SwarmFlavor(clusters, engines, clock, fetch=fetch),
-        "flavor-vanilla": VanillaFlavor(fetch),
-        "flavor-zookeeper": ZookeeperFlavor(),
-    }
 
 
 def _external_plugins(built_in: Sequence[str]) -> PluginFolder:

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from skep.api.interface import ImageName, Info
+from skep.api.control_plane_api import ImageName, Info
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from skep.api.app import create_api
+from skep.api.routes import create_api
 from skep.api.server import ApiServer
 from skep.api.tls import Certificates, ServerFiles, TlsServer
 from skep.model.views import ApplyOptions, ChangeView

@@ -11,7 +11,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from schemathesis.checks import CHECKS, load_all_checks
 
-from skep.api.app import WAIT_S_MAX, create_api
+from skep.api.routes import WAIT_S_MAX, create_api
 from skep.specs.workload import WorkloadDocument
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running, running

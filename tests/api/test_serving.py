@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.app import create_api
+from skep.api.routes import create_api
 from skep.api.server import ApiServer, listen_unix, removed_at_exit, user
 from skep.model.errors import RefusedError, UnavailableError
 from tests.api.front_double import WORKLOAD, FrontDouble

@@ -4,7 +4,7 @@ import asyncio
 from random import Random
 from typing import Any
 
-from skep.api.interface import ImageName, Info
+from skep.api.control_plane_api import ImageName, Info
 from skep.controller.control_plane import ControlPlane
 from skep.model.engine import StaticCluster
 from skep.specs.parse import SourceFile

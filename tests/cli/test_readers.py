@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from skep.cli import click_reader, commands
+from skep.cli import click_parser, commands
 from skep.cli.commands import COMMANDS, Command, Parameter
 from skep.cli.main import run
 from skep.model.spec import Key
@@ -71,7 +71,7 @@ def _attached(flag: str, text: str) -> str:
 def _by_click(words: list[str]) -> tuple[Command, dict[str, Any]] | None:
     """None where Click has something to say itself."""
     try:
-        return click_reader.read(words)
+        return click_parser.read(words)
     except (click.ClickException, click.exceptions.Exit):
         return None
 
@@ -82,7 +82,7 @@ def test_every_command_is_read_quickly_and_as_click_does(row: Command, line: Any
     found = commands.read(line(row))
     assert found is not None
     assert found[0] is row
-    assert found == click_reader.read(line(row))
+    assert found == click_parser.read(line(row))
 
 
 @pytest.mark.parametrize("row", QUICK, ids=lambda row: " ".join(row.path))
@@ -90,7 +90,7 @@ def test_values_that_are_written_with_their_flag_are_read_quickly_too(row: Comma
     for one in row.parameters:
         for flag in () if one.switch else one.flags:
             words = [*_short(row), _attached(flag, _text(one))]
-            assert commands.read(words) == click_reader.read(words) == commands.read([*_short(row), flag, _text(one)])
+            assert commands.read(words) == click_parser.read(words) == commands.read([*_short(row), flag, _text(one)])
             assert commands.read(words) is not None
 
 
@@ -155,7 +155,7 @@ def test_what_is_unusual_is_left_to_click(words: list[str]) -> None:
     ],
 )
 def test_odd_spellings_mean_the_same(odd: str, plain: str) -> None:
-    assert click_reader.read(odd.split()) == commands.read(plain.split())
+    assert click_parser.read(odd.split()) == commands.read(plain.split())
 
 
 @pytest.mark.parametrize("name", ["web", "workers", "workload/web"])
@@ -176,7 +176,7 @@ def test_both_readers_lead_to_the_same_output_and_exit_code(
         words = [value if word == "web" else word for word in _short(row)]
         words += ["--socket", str(server.path)] if row.client else []
         ends = []
-        for reader in (commands.read, click_reader.read):
+        for reader in (commands.read, click_parser.read):
             front.shown = {Key.parse(view.key): view for view in (GROUP, replace(WORKLOAD, converged=True))}
             found = reader(words)
             assert found is not None
@@ -188,7 +188,7 @@ def test_both_readers_lead_to_the_same_output_and_exit_code(
 @pytest.mark.parametrize("row", COMMANDS, ids=lambda row: " ".join(row.path))
 def test_every_command_has_help_with_an_example_that_fits(row: Command, capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(click.exceptions.Exit):
-        click_reader.read([*row.path, "--help"])
+        click_parser.read([*row.path, "--help"])
     shown = capsys.readouterr().out
     assert f"skep {' '.join(row.path)}" in shown.split("Example")[1]
     assert "{" not in shown.split("Options:")[0].split("\n", 1)[1].replace("${fpath[1]}", "")
@@ -200,7 +200,7 @@ def test_every_command_has_help_with_an_example_that_fits(row: Command, capsys: 
 )
 def test_what_is_missing_is_wrong_usage(row: Command) -> None:
     with pytest.raises(click.MissingParameter) as raised:
-        click_reader.read([*row.path])
+        click_parser.read([*row.path])
     assert raised.value.exit_code == (row.failure_code or 2)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from skep.api.server import user
-from skep.infrakit import calls
+from skep.infrakit import rpc_messages
 from skep.infrakit.codec import decode_answer
 from skep.infrakit.rpc_server import flavor_methods, group_methods, instance_methods, rpc_app
 from skep.model.json import NULL, RawJson
@@ -35,12 +35,12 @@ def plugin(instances: InstancesDouble, tmp_path: Path) -> Iterator[PluginServer]
 # --- what InfraKit's own programs said ----------------------------------------------------------------------------
 
 _ANSWERS = {
-    "CommitGroup": ("commit", calls.read_details),
-    "DescribeGroup": ("describe", calls.read_group_description),
-    "InspectGroups": ("inspect", calls.read_groups),
-    "DescribeInstances": ("describe", calls.read_descriptions),
-    "Provision": ("provision", calls.read_provisioned),
-    "Healthy": ("healthy", calls.read_health),
+    "CommitGroup": ("commit", rpc_messages.read_details),
+    "DescribeGroup": ("describe", rpc_messages.read_group_description),
+    "InspectGroups": ("inspect", rpc_messages.read_groups),
+    "DescribeInstances": ("describe", rpc_messages.read_descriptions),
+    "Provision": ("provision", rpc_messages.read_provisioned),
+    "Healthy": ("healthy", rpc_messages.read_health),
 }
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.infrakit import calls
+from skep.infrakit import rpc_messages
 from skep.infrakit.codec import Request, decode_answer, decode_request, encode_request, result
 from skep.model.json import RawJson
 from tests.infrakit.transcripts import EXCHANGES, Exchange
@@ -15,11 +15,11 @@ Write = Callable[..., RawJson]
 
 
 def _nothing(_: object) -> RawJson:
-    return calls.NOTHING
+    return rpc_messages.NOTHING
 
 
 def _ok(_: object) -> RawJson:
-    return calls.OK
+    return rpc_messages.OK
 
 
 def _spread(write: Write) -> Write:
@@ -27,34 +27,34 @@ def _spread(write: Write) -> Write:
 
 
 def _commit(asked: tuple[Any, bool]) -> RawJson:
-    return calls.commit_params(asked[0], pretend=asked[1])
+    return rpc_messages.commit_params(asked[0], pretend=asked[1])
 
 
 PARAMS: dict[str, tuple[Read, Write]] = {
-    "Plugin.Implements": (calls.read_nothing, _nothing),
-    "Group.CommitGroup": (calls.read_commit, _commit),
-    "Group.DescribeGroup": (calls.read_id, calls.id_object),
-    "Group.InspectGroups": (calls.read_nothing, _nothing),
-    "Instance.DescribeInstances": (calls.read_describe_instances, calls.describe_instances_params),
-    "Instance.Provision": (calls.read_provision, calls.provision_params),
-    "Instance.Destroy": (calls.read_instance_destroy, calls.instance_destroy_params),
-    "Flavor.Validate": (calls.read_flavor_validate, _spread(calls.flavor_validate_params)),
-    "Flavor.Prepare": (calls.read_prepare, _spread(calls.prepare_params)),
-    "Flavor.Healthy": (calls.read_member, _spread(calls.member_params)),
-    "Flavor.Drain": (calls.read_member, _spread(calls.member_params)),
+    "Plugin.Implements": (rpc_messages.read_nothing, _nothing),
+    "Group.CommitGroup": (rpc_messages.read_commit, _commit),
+    "Group.DescribeGroup": (rpc_messages.read_id, rpc_messages.id_object),
+    "Group.InspectGroups": (rpc_messages.read_nothing, _nothing),
+    "Instance.DescribeInstances": (rpc_messages.read_describe_instances, rpc_messages.describe_instances_params),
+    "Instance.Provision": (rpc_messages.read_provision, rpc_messages.provision_params),
+    "Instance.Destroy": (rpc_messages.read_instance_destroy, rpc_messages.instance_destroy_params),
+    "Flavor.Validate": (rpc_messages.read_flavor_validate, _spread(rpc_messages.flavor_validate_params)),
+    "Flavor.Prepare": (rpc_messages.read_prepare, _spread(rpc_messages.prepare_params)),
+    "Flavor.Healthy": (rpc_messages.read_member, _spread(rpc_messages.member_params)),
+    "Flavor.Drain": (rpc_messages.read_member, _spread(rpc_messages.member_params)),
 }
 
 RESULTS: dict[str, tuple[Read, Write]] = {
-    "Plugin.Implements": (calls.read_implements, calls.implements_result),
-    "Group.CommitGroup": (calls.read_details, calls.details_result),
-    "Group.DescribeGroup": (calls.read_group_description, calls.group_description_result),
-    "Group.InspectGroups": (calls.read_groups, calls.groups_result),
-    "Instance.DescribeInstances": (calls.read_descriptions, calls.descriptions_result),
-    "Instance.Provision": (calls.read_provisioned, calls.id_object),
-    "Instance.Destroy": (calls.read_nothing, _ok),
-    "Flavor.Validate": (calls.read_nothing, _ok),
-    "Flavor.Healthy": (calls.read_health, calls.health_result),
-    "Flavor.Drain": (calls.read_nothing, _ok),
+    "Plugin.Implements": (rpc_messages.read_implements, rpc_messages.implements_result),
+    "Group.CommitGroup": (rpc_messages.read_details, rpc_messages.details_result),
+    "Group.DescribeGroup": (rpc_messages.read_group_description, rpc_messages.group_description_result),
+    "Group.InspectGroups": (rpc_messages.read_groups, rpc_messages.groups_result),
+    "Instance.DescribeInstances": (rpc_messages.read_descriptions, rpc_messages.descriptions_result),
+    "Instance.Provision": (rpc_messages.read_provisioned, rpc_messages.id_object),
+    "Instance.Destroy": (rpc_messages.read_nothing, _ok),
+    "Flavor.Validate": (rpc_messages.read_nothing, _ok),
+    "Flavor.Healthy": (rpc_messages.read_health, rpc_messages.health_result),
+    "Flavor.Drain": (rpc_messages.read_nothing, _ok),
 }
 
 ANSWERED = [one for one in EXCHANGES if one.answer]

@@ -9,7 +9,7 @@ from skep.specs.devices import DevicePart, GpusPart
 from skep.specs.group import AllocationPart, GroupDocument, GroupPart, PluginPart, UpdatingPart
 from skep.specs.json_reader import NODES_MAX, TEXT_MAX
 from skep.specs.parse import DOCUMENTS_MAX, SourceFile, parse
-from skep.specs.schema import Properties
+from skep.specs.validation import Properties
 from skep.specs.workload import (
     FilePart,
     HealthCheckPart,

@@ -8,7 +8,7 @@ from pydantic import Field
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
-from skep.specs.schema import ByteSize, Duration, Properties, RawProperties, Short, prefixed, read
+from skep.specs.validation import ByteSize, Duration, Properties, RawProperties, Short, prefixed, read
 
 
 class Net(Properties):

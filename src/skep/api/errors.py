@@ -28,7 +28,7 @@ from skep.model.errors import (
     StaleTermError,
     UnavailableError,
 )
-from skep.specs.schema import error_message
+from skep.specs.validation import error_message
 
 log = structlog.get_logger()
 

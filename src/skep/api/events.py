@@ -8,8 +8,8 @@ import msgspec
 from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 
+from skep.api.control_plane_api import ControlPlaneApi, until_stop
 from skep.api.errors import COMMON_ERRORS
-from skep.api.interface import ControlPlaneApi, until_stop
 from skep.api.schemas import answer
 from skep.model.errors import SkepError
 from skep.model.state import Event

@@ -9,7 +9,7 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_late
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from skep.api.interface import Info
+from skep.api.control_plane_api import Info
 from skep.model.views import ClusterView, KeyView
 
 CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4

@@ -17,7 +17,7 @@ from fastapi.routing import APIRoute
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, create_model
 from pydantic.alias_generators import to_camel
 
-from skep.specs.schema import COUNT_MAX
+from skep.specs.validation import COUNT_MAX
 
 FILES_MAX = 1_000
 """Files in one request: the same as specs.parse.DOCUMENTS_MAX."""

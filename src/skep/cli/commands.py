@@ -1,7 +1,7 @@
 """The table of all commands and their options, and a fast parser for it.
 
 Importing Click takes longer than running a whole command, so `read` parses ordinary command lines itself. Everything
-else goes to `click_reader`. tests/cli/test_readers.py checks that both parsers agree.
+else goes to `click_parser`. tests/cli/test_readers.py checks that both parsers agree.
 """
 
 from __future__ import annotations
@@ -380,7 +380,7 @@ COMMANDS = (
     Command("backup", "backup:back_up", FILE, STATE_DIR, OUTPUT, client=False),
     Command("restore", "backup:restore", FILE, FORCE, STATE_DIR, OUTPUT, client=False),
     Command("version", "status:version", OUTPUT),
-    Command("completion", "click_reader:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
+    Command("completion", "click_parser:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
 )
 
 SECTIONS = {

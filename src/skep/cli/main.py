@@ -63,12 +63,12 @@ def _run_with_click(arguments: list[str]) -> int:
     """Use Click for help, completion, rare spellings and usage errors."""
     import click  # noqa: PLC0415 - slow to import
 
-    from skep.cli import click_reader  # noqa: PLC0415
+    from skep.cli import click_parser  # noqa: PLC0415
 
     try:
         if COMPLETES in os.environ:
-            printing(lambda: click_reader.complete(arguments))
-        return run(*printing(lambda: click_reader.read(arguments)))
+            printing(lambda: click_parser.complete(arguments))
+        return run(*printing(lambda: click_parser.read(arguments)))
     except click.exceptions.Exit as error:
         return error.exit_code
     except click.ClickException as error:

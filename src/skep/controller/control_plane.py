@@ -61,7 +61,7 @@ FRESH_S = 1.0
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Settings of the control plane. `settings/table.py` explains the defaults.
+    """Settings of the control plane. `settings/definitions.py` explains the defaults.
 
     call_limit: concurrent calls to one engine.
     burst: concurrent creates or destroys in a group whose machines run elsewhere and join no Swarm (W8).

@@ -18,7 +18,7 @@ from skep.model.state import Desired, Record, Revision
 from skep.model.views import FieldView, RevisionView
 from skep.planner.messages import explain_field
 from skep.specs.canonical import hidden_text, looks_secret, to_json
-from skep.specs.schema import with_octal_modes
+from skep.specs.validation import with_octal_modes
 from skep.store.documents import Pause, SpecDocument, is_readable, spec_of
 
 # --- Rollback

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import structlog
 
 from skep.discovery import LISTEN, find_plugin
-from skep.infrakit import calls
+from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError
 from skep.infrakit.rpc_client import DEADLINES, Address, Deadline, Peer, RpcClient
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
@@ -54,7 +54,7 @@ class _Remote:
         """Adds the sub-type only if one is named, because v0.1.0 lacks the parameter."""
         if not self._peer.kind:
             return params
-        comma = b"" if params == calls.NOTHING else b","
+        comma = b"" if params == rpc_messages.NOTHING else b","
         return RawJson(b'%s%s"%s":%s}' % (params[:-1], comma, self.tag, string(self._peer.kind)))
 
     async def _call(self, method: str, params: RawJson) -> RawJson:
@@ -84,14 +84,14 @@ class RemoteInstance(_Remote):
 
     async def validate(self, properties: RawJson) -> None:
         try:
-            await self._call_raw("Validate", calls.instance_validate_params(properties))
+            await self._call_raw("Validate", rpc_messages.instance_validate_params(properties))
         except RpcError as error:
             raise InvalidError([Fault(error.message)]) from error
 
     async def provision(self, spec: InstanceSpec) -> str:
         """A missing ID fails only this call. Any machine that was created appears in the next listing (G3)."""
-        answer = await self._call("Provision", calls.provision_params(spec))
-        instance = self._read("Provision", answer, calls.read_provisioned)
+        answer = await self._call("Provision", rpc_messages.provision_params(spec))
+        instance = self._read("Provision", answer, rpc_messages.read_provisioned)
         if not instance:
             raise RejectedError(f"plugin {self._peer.name} answered Instance.Provision without an ID")
         return instance
@@ -99,7 +99,7 @@ class RemoteInstance(_Remote):
     async def destroy(self, instance: str) -> None:
         """Each InfraKit plugin has its own error for a missing machine, so the listing decides whether it is gone."""
         try:
-            await self._call("Destroy", calls.instance_destroy_params(instance))
+            await self._call("Destroy", rpc_messages.instance_destroy_params(instance))
         except RejectedError as error:
             if any(one.id == instance for one in await self.describe({})):
                 raise
@@ -108,10 +108,10 @@ class RemoteInstance(_Remote):
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """Any error counts as unreachable. Filters the result, because some plugins ignore the tags (5.2)."""
         try:
-            answer = await self._call("DescribeInstances", calls.describe_instances_params(tags))
+            answer = await self._call("DescribeInstances", rpc_messages.describe_instances_params(tags))
         except RejectedError as error:
             raise UnavailableError(str(error)) from error
-        found = self._read("DescribeInstances", answer, calls.read_descriptions)
+        found = self._read("DescribeInstances", answer, rpc_messages.read_descriptions)
         return [_named(one) for one in found if tags.items() <= one.tags.items()]
 
 
@@ -128,7 +128,7 @@ class RemoteFlavor(_Remote):
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
         try:
-            await self._call_raw("Validate", calls.flavor_validate_params(properties, allocation))
+            await self._call_raw("Validate", rpc_messages.flavor_validate_params(properties, allocation))
         except RpcError as error:
             raise InvalidError([Fault(error.message)]) from error
 
@@ -139,10 +139,10 @@ class RemoteFlavor(_Remote):
         A flavor may change tags but not drop them: a machine without its group's tag would be recreated forever.
         """
         try:
-            answer = await self._call("Prepare", calls.prepare_params(properties, spec, allocation))
+            answer = await self._call("Prepare", rpc_messages.prepare_params(properties, spec, allocation))
         except RejectedError as error:
             raise NotReadyError(str(error)) from error
-        prepared = self._read("Prepare", answer, calls.read_spec)
+        prepared = self._read("Prepare", answer, rpc_messages.read_spec)
         return replace(prepared, tags={**spec.tags, **prepared.tags})
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
@@ -157,10 +157,10 @@ class RemoteFlavor(_Remote):
 
     async def _health(self, properties: RawJson, instance: InstanceDescription) -> MemberHealth:
         try:
-            answer = await self._call("Healthy", calls.member_params(properties, instance))
+            answer = await self._call("Healthy", rpc_messages.member_params(properties, instance))
         except RejectedError as error:
             return MemberHealth(Health.UNKNOWN, detail=str(error))
-        return MemberHealth(self._read("Healthy", answer, calls.read_health))
+        return MemberHealth(self._read("Healthy", answer, rpc_messages.read_health))
 
     async def drain(
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance
@@ -170,7 +170,7 @@ class RemoteFlavor(_Remote):
         if request.cluster_ends:
             return
         try:
-            await self._call("Drain", calls.member_params(properties, instance))
+            await self._call("Drain", rpc_messages.member_params(properties, instance))
         except RejectedError as error:
             if not str(error).strip().endswith(GONE):
                 raise
@@ -184,24 +184,24 @@ class RemoteGroup(_Remote):
 
     async def commit(self, group: CommittedGroup, *, pretend: bool, who: str = "") -> str:
         try:
-            answer = await self._call_raw("CommitGroup", calls.commit_params(group, pretend=pretend))
+            answer = await self._call_raw("CommitGroup", rpc_messages.commit_params(group, pretend=pretend))
         except RpcError as error:
             raise RejectedError(error.message) from error
-        return self._read("CommitGroup", answer, calls.read_details)
+        return self._read("CommitGroup", answer, rpc_messages.read_details)
 
     async def free(self, group: str, who: str = "") -> None:
-        await self._call("FreeGroup", calls.id_object(group))
+        await self._call("FreeGroup", rpc_messages.id_object(group))
 
     async def describe(self, group: str) -> GroupDescription:
-        answer = await self._call("DescribeGroup", calls.id_object(group))
-        return self._read("DescribeGroup", answer, calls.read_group_description)
+        answer = await self._call("DescribeGroup", rpc_messages.id_object(group))
+        return self._read("DescribeGroup", answer, rpc_messages.read_group_description)
 
     async def destroy(self, group: str, who: str = "") -> None:
-        await self._call("DestroyGroup", calls.id_object(group))
+        await self._call("DestroyGroup", rpc_messages.id_object(group))
 
     async def inspect(self) -> Sequence[CommittedGroup]:
-        answer = await self._call("InspectGroups", calls.NOTHING)
-        return self._read("InspectGroups", answer, calls.read_groups)
+        answer = await self._call("InspectGroups", rpc_messages.NOTHING)
+        return self._read("InspectGroups", answer, rpc_messages.read_groups)
 
 
 # --- Discovery

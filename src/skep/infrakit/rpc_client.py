@@ -16,7 +16,7 @@ import aiohttp
 from aiohttp.client_proto import ResponseHandler
 
 from skep.http_client import MIB, read_within, system_tls_context
-from skep.infrakit import calls
+from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError, decode_answer, encode_request
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
@@ -337,7 +337,7 @@ class Peer:
     async def _answer(self, method: str) -> Interfaces | None:
         """None if the plugin lacks the method."""
         try:
-            answer = await self.client.call(method, calls.NOTHING)
+            answer = await self.client.call(method, rpc_messages.NOTHING)
         except RpcError:
             return None
         try:
@@ -347,8 +347,8 @@ class Peer:
 
 
 def _apis(answer: RawJson) -> Interfaces:
-    return {one.name: None for one in calls.read_implements(answer)}
+    return {one.name: None for one in rpc_messages.read_implements(answer)}
 
 
 def _objects(answer: RawJson) -> Interfaces:
-    return {one.name: frozenset(kinds) for one, kinds in calls.read_hello(answer).items()}
+    return {one.name: frozenset(kinds) for one, kinds in rpc_messages.read_hello(answer).items()}

@@ -19,10 +19,10 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.errors import Problem
 from skep.api.server import PeerProtocol, ServerTimeouts, listen_unix, removed_at_exit, serve_on
-from skep.infrakit import calls
-from skep.infrakit.calls import Interface, hello_result, implements_result, read_nothing, types_result
+from skep.infrakit import rpc_messages
 from skep.infrakit.codec import INVALID_REQUEST, SERVER_ERROR, Refusal, Request, decode_request, error, result
 from skep.infrakit.ports import GroupPlugin
+from skep.infrakit.rpc_messages import Interface, hello_result, implements_result, read_nothing, types_result
 from skep.model.errors import BugError, Fault, InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
@@ -291,26 +291,26 @@ def instance_methods(plugin: InstancePlugin) -> Service:
         if properties == NULL:
             raise InvalidError([Fault("Request Properties must be set")])
         await plugin.validate(properties)
-        return calls.OK
+        return rpc_messages.OK
 
     async def provision(spec: InstanceSpec, who: str) -> RawJson:
         instance = await plugin.provision(spec)
         if not instance:  # InfraKit's group plugin would crash (G3)
             raise BugError("the plugin created a machine but returned no ID")
-        return calls.id_object(instance)
+        return rpc_messages.id_object(instance)
 
     async def destroy(instance: str, who: str) -> RawJson:
         await plugin.destroy(instance)
-        return calls.OK
+        return rpc_messages.OK
 
     async def describe(tags: Mapping[str, str], who: str) -> RawJson:
-        return calls.descriptions_result(await plugin.describe(tags))
+        return rpc_messages.descriptions_result(await plugin.describe(tags))
 
     methods: Mapping[str, AnyMethod] = {
-        "Validate": Method(calls.read_properties, validate),
-        "Provision": Method(calls.read_provision, provision),
-        "Destroy": Method(calls.read_instance_destroy, destroy),
-        "DescribeInstances": Method(calls.read_describe_instances, describe),
+        "Validate": Method(rpc_messages.read_properties, validate),
+        "Provision": Method(rpc_messages.read_provision, provision),
+        "Destroy": Method(rpc_messages.read_instance_destroy, destroy),
+        "DescribeInstances": Method(rpc_messages.read_describe_instances, describe),
     }
     return Service("Instance", ("0.1.0", "0.3.0", "0.5.0"), "0.6.1", methods)
 
@@ -320,26 +320,26 @@ def flavor_methods(plugin: FlavorPlugin) -> Service:
 
     async def validate(asked: tuple[RawJson, Allocation], who: str) -> RawJson:
         await plugin.validate(*asked)
-        return calls.OK
+        return rpc_messages.OK
 
     async def prepare(asked: tuple[RawJson, InstanceSpec, Allocation], who: str) -> RawJson:
-        return calls.spec_result(await plugin.prepare(*asked))
+        return rpc_messages.spec_result(await plugin.prepare(*asked))
 
     async def healthy(asked: tuple[RawJson, InstanceDescription], who: str) -> RawJson:
         properties, instance = asked
         (answer,) = await plugin.healthy(properties, [instance])
-        return calls.health_result(answer.health)
+        return rpc_messages.health_result(answer.health)
 
     async def drain(asked: tuple[RawJson, InstanceDescription], who: str) -> RawJson:
         properties, instance = asked
         await plugin.drain(properties, instance, DrainRequest(), _advance)
-        return calls.OK
+        return rpc_messages.OK
 
     methods: Mapping[str, AnyMethod] = {
-        "Validate": Method(calls.read_flavor_validate, validate),
-        "Prepare": Method(calls.read_prepare, prepare),
-        "Healthy": Method(calls.read_member, healthy),
-        "Drain": Method(calls.read_member, drain),
+        "Validate": Method(rpc_messages.read_flavor_validate, validate),
+        "Prepare": Method(rpc_messages.read_prepare, prepare),
+        "Healthy": Method(rpc_messages.read_member, healthy),
+        "Drain": Method(rpc_messages.read_member, drain),
     }
     return Service("Flavor", ("0.1.0",), "0.1.1", methods)
 
@@ -353,28 +353,28 @@ def group_methods(plugin: GroupPlugin) -> Service:
 
     async def commit(asked: tuple[CommittedGroup, bool], who: str) -> RawJson:
         group, pretend = asked
-        return calls.details_result(await plugin.commit(group, pretend=pretend, who=who))
+        return rpc_messages.details_result(await plugin.commit(group, pretend=pretend, who=who))
 
     async def free(group: str, who: str) -> RawJson:
         await plugin.free(group, who)
-        return calls.OK
+        return rpc_messages.OK
 
     async def describe(group: str, who: str) -> RawJson:
-        return calls.group_description_result(await plugin.describe(group))
+        return rpc_messages.group_description_result(await plugin.describe(group))
 
     async def destroy(group: str, who: str) -> RawJson:
         await plugin.destroy(group, who)
-        return calls.OK
+        return rpc_messages.OK
 
     async def inspect(asked: None, who: str) -> RawJson:
-        return calls.groups_result(await plugin.inspect())
+        return rpc_messages.groups_result(await plugin.inspect())
 
     methods: Mapping[str, AnyMethod] = {
-        "CommitGroup": Method(calls.read_commit, commit),
-        "FreeGroup": Method(calls.read_id, free),
-        "DescribeGroup": Method(calls.read_id, describe),
-        "DestroyGroup": Method(calls.read_id, destroy),
-        "InspectGroups": Method(calls.read_nothing, inspect),
+        "CommitGroup": Method(rpc_messages.read_commit, commit),
+        "FreeGroup": Method(rpc_messages.read_id, free),
+        "DescribeGroup": Method(rpc_messages.read_id, describe),
+        "DestroyGroup": Method(rpc_messages.read_id, destroy),
+        "InspectGroups": Method(rpc_messages.read_nothing, inspect),
     }
     return Service("Group", ("0.1.0",), "0.1.1", methods)
 

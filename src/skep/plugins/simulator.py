@@ -23,7 +23,7 @@ from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Clock
-from skep.specs.schema import Duration, Properties, read
+from skep.specs.validation import Duration, Properties, read
 
 Chance = Annotated[float, Field(ge=0)]
 """Below 1, a probability. From 1, every Nth call: 1 is every call, 3 every third. 0 is never."""

@@ -9,8 +9,8 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError
+from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, Value
 from skep.settings.folders import default_state_dir
-from skep.settings.table import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, Value
 from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, without_password
 from skep.specs.short_forms import duplicates, name_fault
 

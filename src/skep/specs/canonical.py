@@ -16,7 +16,7 @@ from skep.model.json import NULL, RawJson
 from skep.model.spec import Device, Gpus, GroupSpec, PluginRef, Resources, Spec, WorkloadSpec
 from skep.specs.json_reader import Shape, read_json
 from skep.specs.parse import ParsedSpec, spec_of
-from skep.specs.schema import Form, Properties, documented, forms
+from skep.specs.validation import Form, Properties, documented, forms
 from skep.specs.workload import NANO, WorkloadDocument
 
 _RENAMED = {"max_attempts": "attempts_max", "max_failure_ratio": "failure_ratio_max", "device_ids": "ids"}

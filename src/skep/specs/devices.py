@@ -9,7 +9,7 @@ from pydantic import AfterValidator, BeforeValidator
 from skep.model.errors import Fault
 from skep.model.json import Json
 from skep.model.spec import Device, Gpus
-from skep.specs.schema import Properties, twice, validated_by
+from skep.specs.validation import Properties, twice, validated_by
 
 PERMISSIONS = "rwm"
 """Docker's default: read, write and mknod."""

@@ -9,8 +9,8 @@ from pydantic import Field
 from skep.model.errors import Fault
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, Amount, GroupSpec, PluginRef, Updating, share
-from skep.specs.schema import COUNT_MAX, Image, Name, Properties, RawProperties, twice, validated_by
 from skep.specs.short_forms import name_fault
+from skep.specs.validation import COUNT_MAX, Image, Name, Properties, RawProperties, twice, validated_by
 from skep.specs.workload import amount_of, both_zero
 
 _LOGICAL_ID = re.compile(r"[a-zA-Z0-9][-a-zA-Z0-9._:]*")

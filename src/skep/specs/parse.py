@@ -7,7 +7,7 @@ from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, Kind, Spec
 from skep.specs.group import GroupDocument
 from skep.specs.json_reader import TEXT_MAX, Lines, Node, Reading, Shape, read_json
-from skep.specs.schema import ambiguous_modes, bind
+from skep.specs.validation import ambiguous_modes, bind
 from skep.specs.workload import WorkloadDocument
 from skep.specs.yaml_reader import read_yaml
 

@@ -25,7 +25,8 @@ from skep.model.spec import (
 )
 from skep.specs import short_forms
 from skep.specs.devices import DevicePart, GpusPart, expand_device, expand_gpus
-from skep.specs.schema import (
+from skep.specs.short_forms import VARIABLE, constraint_fault, label_fault
+from skep.specs.validation import (
     COUNT_MAX,
     OCTAL,
     ByteSize,
@@ -40,7 +41,6 @@ from skep.specs.schema import (
     twice,
     validated_by,
 )
-from skep.specs.short_forms import VARIABLE, constraint_fault, label_fault
 
 # --- Rollout settings
 

@@ -35,7 +35,7 @@ from skep.specs.json_reader import (
     scalar_fault,
     string_fault,
 )
-from skep.specs.schema import OCTAL, is_file_mode
+from skep.specs.validation import OCTAL, is_file_mode
 
 TEXT_MAX = 256 * 1024
 """Characters in one YAML file. ruamel reads ordinary text at 270 kB/s. An unterminated tag takes quadratic time: 1.3 s

@@ -20,7 +20,7 @@ from skep.logs import configure
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError
 from skep.settings.folders import home_folder, plugins_folder
-from skep.specs.schema import duration_s
+from skep.specs.validation import duration_s
 
 log = structlog.get_logger()
 

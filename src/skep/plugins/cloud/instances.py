@@ -23,7 +23,7 @@ from skep.plugins.cloud.account import Account
 from skep.plugins.cloud.tags import Driver, Node, Request, merged
 from skep.plugins.registry import REQUEST_TAG
 from skep.ports import Clock
-from skep.specs.schema import Properties, RawProperties, read
+from skep.specs.validation import Properties, RawProperties, read
 
 LOGICAL_ID_TAG, MACHINE_TAG = "LogicalID", "skep.machine"
 """MACHINE_TAG holds the name of each machine that this plugin created. Other machines are never touched."""

@@ -21,7 +21,7 @@ from skep.model.machine import InstanceSpec
 from skep.plugins.registry import GROUP_TAG
 from skep.specs.go_json import GoDecodeError, fields
 from skep.specs.redaction import redacted
-from skep.specs.schema import ByteSize, Properties, read
+from skep.specs.validation import ByteSize, Properties, read
 
 log = structlog.get_logger()
 

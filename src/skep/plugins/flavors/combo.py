@@ -20,7 +20,7 @@ from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.plugins.templates import after
 from skep.ports import Advance, DrainRequest, FlavorPlugin, Joins, Plugins
-from skep.specs.schema import Properties, RawProperties, prefixed, read
+from skep.specs.validation import Properties, RawProperties, prefixed, read
 
 DEPTH_MAX = 8
 """Maximum nesting of combos. Deeper nesting indicates a mistake or a plugin cycle."""

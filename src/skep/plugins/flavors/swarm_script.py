@@ -20,7 +20,7 @@ from skep.model.spec import Allocation
 from skep.model.state import Role
 from skep.plugins.flavors.vanilla import AttachmentProperties, attachment_faults
 from skep.specs.go_json import Decode, check_types, text, without_nulls
-from skep.specs.schema import Properties, read
+from skep.specs.validation import Properties, read
 
 # --- Properties
 

@@ -18,7 +18,7 @@ from skep.model.state import Health
 from skep.plugins.templates import FIELD, after, check_template, sample_values, script_of, template_values
 from skep.ports import Advance, DrainRequest, Fetch
 from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
-from skep.specs.schema import Properties, read
+from skep.specs.validation import Properties, read
 
 # --- Attachments, also used by the flavor `swarm`
 

@@ -13,7 +13,7 @@ from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.plugins.templates import after
 from skep.ports import Advance, DrainRequest
-from skep.specs.schema import Properties, read
+from skep.specs.validation import Properties, read
 
 UNRECOGNIZED = Fault("Unrecognized node Type")
 NO_ADDRESSES = Fault("IP addresses are required as LogicalIDs for a ZooKeeper ensemble")

@@ -33,7 +33,7 @@ from skep.plugins.terraform.program import (
 from skep.plugins.terraform.resource import Wanted, encoded
 from skep.ports import Clock
 from skep.specs.redaction import redacted
-from skep.specs.schema import Properties, RawProperties, read
+from skep.specs.validation import Properties, RawProperties, read
 
 log = structlog.get_logger()
 

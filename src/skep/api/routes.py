@@ -11,9 +11,9 @@ from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict
 from pydantic.alias_generators import to_pascal
 
+from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal, until_stop
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
 from skep.api.events import SEQ_MAX, stream_router
-from skep.api.interface import ControlPlaneApi, ImageName, Info, Removal, until_stop
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
 from skep.api.schemas import (
@@ -45,8 +45,8 @@ from skep.model.views import (
     RevisionView,
 )
 from skep.specs.parse import SourceFile, prepared
-from skep.specs.schema import COUNT_MAX
 from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
+from skep.specs.validation import COUNT_MAX
 
 
 def who(request: Request) -> str:
