@@ -12,7 +12,7 @@ apply_example() {
   case $status in
     0) await_example "$planned" ;;
     1)
-      say "The example's image: $("$skep" image example -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["image"])')"
+      say "Example image: $("$skep" image example -o json | "$python" -c 'import json, sys; print(json.load(sys.stdin)["image"])')"
       "$skep" apply -f "$example" --wait
       ;;
     *) die "$example could not be planned; the reason is above." ;;

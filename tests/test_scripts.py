@@ -321,7 +321,7 @@ def test_up_once_more_waits_until_all_is_as_wanted(
 def test_up_applies_what_differs(tmp_path: Path) -> None:
     code = f"{_SKEP}\npython() {{ echo skep/web:1; }}; python=python; apply_example"
     run = bash(code, SKEP_STATE_DIR=str(tmp_path), PLANNED="1")
-    assert (run.returncode, run.stdout) == (0, "The example's image: skep/web:1\n")
+    assert (run.returncode, run.stdout) == (0, "Example image: skep/web:1\n")
     assert (tmp_path / "asked").read_text().splitlines()[-1] == "apply -f web.yaml --wait"
 
 

@@ -66,7 +66,9 @@ def test_every_fault_of_settings_and_specs_is_told_at_once(alone: Shell, state: 
 
 
 def test_a_single_fault_is_a_sentence(alone: Shell) -> None:
-    assert alone.skep("config", "check", "-f", "/nowhere.yaml").err == "skep: no such file or folder: /nowhere.yaml\n"
+    assert (
+        alone.skep("config", "check", "-f", "/nowhere.yaml").err == "skep: no such file or directory: /nowhere.yaml\n"
+    )
 
 
 def test_specs_are_read_without_a_server(alone: Shell, state: Path) -> None:

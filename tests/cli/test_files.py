@@ -33,7 +33,7 @@ def test_a_file_that_is_named_is_read_whatever_its_name_and_once(tmp_path: Path)
 
 
 def test_all_that_is_missing_is_told_at_once(tmp_path: Path) -> None:
-    with pytest.raises(Failure, match=f"no such file or folder: {tmp_path}/a, {tmp_path}/b"):
+    with pytest.raises(Failure, match=f"no such file or directory: {tmp_path}/a, {tmp_path}/b"):
         read_files([f"{tmp_path}/a", str(tmp_path), f"{tmp_path}/b"])
 
 

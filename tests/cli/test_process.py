@@ -101,8 +101,8 @@ def test_no_server_is_one_sentence_that_says_where_and_how(tmp_path: Path) -> No
     result = Shell(tmp_path / "no.sock").process("status")
     assert (result.code, result.out) == (1, "")
     assert result.err == (
-        f"skep: no server answers at {tmp_path}/no.sock (No such file or directory): start one with `skep serve`, "
-        "or name its socket with --socket or SKEP_SOCKET\n"
+        f"skep: cannot reach the server at {tmp_path}/no.sock (No such file or directory): start it with `skep serve`, "
+        "or set its socket with --socket or SKEP_SOCKET\n"
     )
 
 

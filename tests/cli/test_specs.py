@@ -146,7 +146,7 @@ def test_options_of_a_workload_need_an_image(shell: Shell, web: str) -> None:
 def test_a_name_without_an_image_is_told_how_to_go_on(shell: Shell) -> None:
     result = shell.skep("workload", "submit", "web")
     assert (result.code, result.out) == (1, "")
-    assert result.err.startswith("skep: no such file or folder: web")
+    assert result.err.startswith("skep: no such file or directory: web")
     assert "--image" in result.err
 
 

@@ -289,7 +289,7 @@ class _Starting(Client):
 def test_a_server_that_starts_is_waited_for_from_the_first_on(capsys: pytest.CaptureFixture[str]) -> None:
     wait(_Starting("s.sock"), ("web",), gone=False, timeout_s=20.0)
     told = [line.strip().split("s ", 1)[1] for line in capsys.readouterr().err.splitlines()]
-    assert told == ["no server answers at s.sock: waiting for it", "workload/web 3/3 Ready"]
+    assert told == ["cannot reach the server at s.sock: waiting for it", "workload/web 3/3 Ready"]
 
 
 @contextmanager
@@ -323,7 +323,7 @@ def test_a_server_that_ends_while_it_answers_is_waited_for(
     with _answering(path, whole[:size], whole, whole[:size], whole):
         wait(Client(path), ("web",), gone=False, timeout_s=20.0)
     told = [line.strip().split("s ", 1)[1] for line in capsys.readouterr().err.splitlines()]
-    assert told == [f"no server answers at {path}: waiting for it", "workload/web 3/3 Ready"]
+    assert told == [f"cannot reach the server at {path}: waiting for it", "workload/web 3/3 Ready"]
 
 
 def test_without_time_a_server_that_is_away_is_not_waited_for() -> None:

@@ -275,10 +275,10 @@ def test_engines_that_stand_alone_are_no_swarm_and_a_silent_one_is_unknown() -> 
 
 def test_a_name_that_nobody_has_is_told_with_those_that_there_are() -> None:
     async def body(town: Town, machines: list[Machine]) -> None:
-        with pytest.raises(NotReadyError, match="there is no cluster tset; there is prod"):
+        with pytest.raises(NotReadyError, match="there is no cluster tset; known: prod"):
             await town.book.state("tset")
         town.book.attach(forming("managers"))
-        with pytest.raises(NotReadyError, match="there is no cluster tset; there are prod, managers"):
+        with pytest.raises(NotReadyError, match="there is no cluster tset; known: prod, managers"):
             await town.book.manager("tset")
 
     in_prod(body)

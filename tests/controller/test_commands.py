@@ -182,9 +182,13 @@ def test_a_change_comes_only_at_the_generation_that_was_asked_for() -> None:
         refused: list[tuple[Awaitable[object], str]] = [
             (
                 apply("web:2", 0),
-                r"workload/web is at generation 1 by bob: the sale; generation 0 requires that it does not exist",
+                r"workload/web is at generation 1, last changed by bob: the sale; "
+                r"generation 0 requires that it does not exist",
             ),
-            (apply("web:2", 4), r"workload/web is at generation 1 by bob: the sale; generation 4 was expected"),
+            (
+                apply("web:2", 4),
+                r"workload/web is at generation 1, last changed by bob: the sale; generation 4 was expected",
+            ),
             (desk.commands.scale(WEB, 9, "ann", if_generation=2), "is at generation 1"),
             (desk.commands.rollback(WEB, None, "ann", if_generation=2), "is at generation 1"),
             (desk.commands.remove(WEB, "ann", False, if_generation=2), "is at generation 1"),
@@ -282,7 +286,7 @@ def test_scaling_changes_the_count_and_nothing_else() -> None:
 @pytest.mark.parametrize(
     ("documents", "key", "words"),
     [
-        ([managers(3)], MANAGERS, "sized by its LogicalIDs"),
+        ([managers(3)], MANAGERS, "uses LogicalIDs. To scale it"),
         ([{"Name": "web", "Image": "web:1", "Mode": "global"}], WEB, "one container on each node, and no count"),
     ],
 )

@@ -120,7 +120,7 @@ def test_what_is_not_kept_was_a_removal_or_is_the_same_is_told() -> None:
         await desk.apply(workload("web", 3, "web:1"))
         with pytest.raises(RefusedError, match="no earlier successful release"):
             await desk.commands.rollback(WEB, None, "bob")
-        with pytest.raises(NotFoundError, match="no revision 7; it has 1"):
+        with pytest.raises(NotFoundError, match="no revision 7; available revisions: 1"):
             await desk.commands.rollback(WEB, 7, "bob")
         await desk.commands.remove(WEB, "bob", False)
         with pytest.raises(RefusedError, match="being deleted"):

@@ -38,7 +38,7 @@ R, A = Reason, ActionKind
         (
             Kind.WORKLOAD,
             Action(A.UPDATE, R.DRIFTED, "service", "s1", (DOUBLED,)),
-            "update service: the Swarm does not repair this by itself (a replica has more than one running task)",
+            "update service: repair needed (a replica has more than one running task)",
         ),
         (
             Kind.WORKLOAD,

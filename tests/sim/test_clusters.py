@@ -125,7 +125,7 @@ def test_who_names_a_cluster_that_is_not_there_is_told_which_there_are() -> None
         await sim.apply(workload() | {"Cluster": "pord"})
         await sim.clock.sleep(5)
         [view] = await sim.views()
-        assert "there is no cluster pord; there is prod" in " ".join(view.waiting)
+        assert "there is no cluster pord; known: prod" in " ".join(view.waiting)
         await sim.apply(workload() | {"Cluster": "prod"})
         await sim.converged(60)
 
@@ -135,7 +135,7 @@ def test_who_names_a_cluster_that_is_not_there_is_told_which_there_are() -> None
 @pytest.mark.parametrize(
     ("cluster", "actions", "told"),
     [
-        ("pord", 0, "there is no cluster pord; there are managers, prod"),
+        ("pord", 0, "there is no cluster pord; known: managers, prod"),
         ("", 0, "there are several clusters (managers, prod): set Cluster in the spec"),
         ("managers", 1, ""),
     ],

@@ -194,7 +194,8 @@ BAD_WORKLOADS = [
         "\n- data:/t",
         [
             "a.yaml:5: Mounts[0]: must look like /data, volume:/data or /folder:/data:ro",
-            "a.yaml:6: Mounts[1].Source: must be the name of a volume: letters, digits and - _ .",
+            "a.yaml:6: Mounts[1].Source: must be the name of a volume (letters, digits, - _ .);"
+            " bind mounts need an absolute path",
             "a.yaml:7: Mounts[2].Source: is not used with Type tmpfs; leave it out",
             "a.yaml:8: Mounts[3].Target: must be an absolute path other than /",
             "a.yaml:8: Mounts[3].Source: must be an absolute path on the node for Type bind",
@@ -286,7 +287,7 @@ BAD_WORKLOADS = [
 UNREADABLE = [
     (
         "a: [",
-        ["a.yaml:1: this is not YAML: while parsing a flow node expected the node content, but found '<stream end>'"],
+        ["a.yaml:1: invalid YAML: while parsing a flow node expected the node content, but found '<stream end>'"],
     ),
     (
         "- 5\n- {Foo: 1}",
@@ -299,7 +300,7 @@ UNREADABLE = [
         "Name: w\nImage: !!str i\nCount: 012\n",
         [
             "a.yaml:2: tags are not supported; for a string, put the value in quotes",
-            "a.yaml:3: 012 is octal to some and decimal to others; write it as 0o… or in quotes",
+            "a.yaml:3: 012 is ambiguous: remove the leading 0, use 0o for octal, or quote it",
         ],
     ),
     (
@@ -382,7 +383,7 @@ def test_the_documented_limits_are_those_that_hold() -> None:
 
 MISTAKES = [
     ('Count: "5"', "Count: must be a whole number, not a string"),
-    ("Count: 1\nMode: 0440", "0440 is octal to some and decimal to others; write it as 0o… or in quotes"),
+    ("Count: 1\nMode: 0440", "0440 is ambiguous: remove the leading 0, use 0o for octal, or quote it"),
     ("Count: 1\nEnv: {PORT: 80}", "Env.PORT: must be a string, not a number: put it in quotes"),
     ("Count: 1\n<<: {a: b}", "merge keys (<<) are not part of YAML 1.2; write the fields out"),
     (

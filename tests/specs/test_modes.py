@@ -53,7 +53,7 @@ def test_a_stored_mode_and_a_file_that_names_keys_are_read_as_ever() -> None:
 def test_only_modes_of_files_are_octal() -> None:
     _, faults = read([SourceFile("a.yaml", "Name: w\nImage: i\nCount: 1\nEnv: {Mode: 0400}\n")])
     assert [str(fault) for fault in faults] == [
-        "a.yaml:4: 0400 is octal to some and decimal to others; write it as 0o… or in quotes"
+        "a.yaml:4: 0400 is ambiguous: remove the leading 0, use 0o for octal, or quote it"
     ]
 
 

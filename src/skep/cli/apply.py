@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 MEMBERS_MAX = 10
 """Maximum number of members named in one line. `-o json` lists all."""
 
-UNLESS_FOUND = " (fewer if some still run from a lost state)"
+UNLESS_FOUND = " (fewer if some already exist)"
 """Apply stores a new key without asking an engine for its members; plan does ask."""
 
 
@@ -120,7 +120,7 @@ def read_files(names: Sequence[str]) -> list[dict[str, str]]:
     named = list(dict.fromkeys(names))
     missing = [name for name in named if name != "-" and not os.path.exists(name)]
     if missing:
-        raise Failure(f"no such file or folder: {', '.join(missing)}")
+        raise Failure(f"no such file or directory: {', '.join(missing)}")
     return [_read(name) for name in dict.fromkeys(one for name in named for one in _expand(name))]
 
 
@@ -183,7 +183,7 @@ def apply(
     \b
     Examples:
       skep apply -f quickstart.yaml --wait
-      skep apply -f groups/ -f web.json --why "more room for the sale"
+      skep apply -f groups/ -f web.json --why "scale up for the sale"
       cat web.yaml | skep apply -f -
       skep apply -f web.yaml --if-generation 4
     """

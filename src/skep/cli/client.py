@@ -65,8 +65,8 @@ class Client:
             raise
         except OSError as error:
             raise NoServer(
-                f"no server answers at {self.path} ({error.strerror or error}): start one with `skep serve`, "
-                "or name its socket with --socket or SKEP_SOCKET"
+                f"cannot reach the server at {self.path} ({error.strerror or error}): "
+                "start it with `skep serve`, or set its socket with --socket or SKEP_SOCKET"
             ) from error
 
     def _read(self, status: int, text: bytes) -> Any:

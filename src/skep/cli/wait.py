@@ -280,7 +280,7 @@ def _read(client: Client, deadline_s: float, progress: Progress) -> dict[str, Vi
         except (NoServer, ConnectionLost):
             if time.monotonic() >= give_up_s:
                 raise
-            progress.say(f"no server answers at {client.path}: waiting for it")
+            progress.say(f"cannot reach the server at {client.path}: waiting for it")
             time.sleep(POLL_S)
 
 

@@ -309,7 +309,7 @@ def unplaced(name: str, names: Sequence[str]) -> str:
 def _in_words(names: Sequence[str]) -> str:
     """List the clusters for an error message."""
     if names:
-        return f"there {'are' if len(names) > 1 else 'is'} {', '.join(names)}"
+        return f"known: {', '.join(names)}"
     return "no manager group has been applied, and the settings name none (--cluster)"
 
 

@@ -335,7 +335,7 @@ def _scaled(spec: Spec, count: int) -> Spec:
             raise RefusedError(f"workload {spec.name} is global: it has one container on each node, and no count")
         return replace(spec, count=count)
     if spec.allocation.logical_ids:
-        raise RefusedError(f"group {spec.id} is sized by its LogicalIDs; apply a spec with more or fewer of them")
+        raise RefusedError(f"group {spec.id} uses LogicalIDs. To scale it, edit that list and apply the spec")
     return replace(spec, allocation=Allocation(size=count))
 
 

@@ -38,7 +38,7 @@ def revision_to(document: SpecDocument, generation: int | None, complete: Collec
     found = next((r for r in document.history if r.generation == generation), None)
     if found is None:
         kept = ", ".join(str(r.generation) for r in document.history)
-        raise NotFoundError(f"{document.key} has no revision {generation}; it has {kept}")
+        raise NotFoundError(f"{document.key} has no revision {generation}; available revisions: {kept}")
     if found.removed:
         raise RefusedError(f"cannot roll back to revision {generation} of {document.key}: it is a deletion")
     if not is_readable(found.spec):

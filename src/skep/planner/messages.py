@@ -56,7 +56,7 @@ _ADOPTED = "already exists"
 _INCOMPLETE = "an image listed in Images is missing or outdated"
 """Reason.DRIFTED for a machine. Either the spec or an image on this host has changed."""
 
-_NOT_REPAIRED = "the Swarm does not repair this by itself"
+_NOT_REPAIRED = "repair needed"
 _RENEWED = "this host's credentials have changed"
 
 _ACTION_VERBS = {
@@ -74,7 +74,7 @@ _NOTES = {
     NoteKind.WAITING_FOR_QUORUM: "waiting for the managers' quorum",
     NoteKind.PAUSED: "the rollout is paused",
     NoteKind.ROLL_REFUSED: "the latest spec cannot be rolled out",
-    NoteKind.REVISION_FAILED: "this release failed (apply another, or use skep workload rollback or retry)",
+    NoteKind.REVISION_FAILED: "this release failed (fix the spec, or use skep workload rollback or retry)",
     NoteKind.REMEDIATION_RESTRICTED: "replacement is suspended because too many machines are unhealthy",
     NoteKind.SOURCE_SILENT: "waiting for a response",
     NoteKind.BACKING_OFF: "will be retried",
@@ -91,7 +91,7 @@ _OF_NUMBERS = frozenset({NoteKind.CRASH_LOOPING, NoteKind.RETRIES_EXHAUSTED, Not
 """Notes whose subject is a replica number."""
 
 _PHASES = {
-    Phase.BEGUN: "beginning",
+    Phase.BEGUN: "in progress",
     Phase.PROVISION: "provisioning",
     Phase.CREATED: "starting",
     Phase.PREPARE: "preparing to join",

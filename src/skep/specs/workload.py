@@ -258,7 +258,9 @@ def _source_faults(type_: object, source: str) -> Iterator[Fault]:
     if type_ == "tmpfs" and source:
         yield Fault("is not used with Type tmpfs; leave it out", "Source")
     if type_ == "volume" and source and not _VOLUME.fullmatch(example(source)):
-        yield Fault("must be the name of a volume: letters, digits and - _ .", "Source")
+        yield Fault(
+            "must be the name of a volume (letters, digits, - _ .); bind mounts need an absolute path", "Source"
+        )
 
 
 class LimitsPart(Properties):

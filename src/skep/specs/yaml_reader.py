@@ -199,7 +199,7 @@ def _number(text: str, line: int) -> str:
     if _NOT_FINITE.fullmatch(text):
         raise UnreadableError(f"{text} is not a valid JSON number; for a string, put it in quotes", line)
     if _INTEGER.fullmatch(text) and text.lstrip("+-").startswith("0"):
-        raise UnreadableError(f"{text} is octal to some and decimal to others; write it as 0o… or in quotes", line)
+        raise UnreadableError(f"{text} is ambiguous: remove the leading 0, use 0o for octal, or quote it", line)
     if _OCTAL.fullmatch(text) or _HEXADECIMAL.fullmatch(text):
         return str(int(text, 0))
     return _respelled(text)
@@ -225,7 +225,7 @@ def _events(text: str) -> Iterator[Event]:
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         told = " ".join(part for part in (error.context, error.problem) if part)
-        raise UnreadableError(f"this is not YAML: {told[:SHOWN_MAX]}", mark.line + 1 if mark else 0) from error
+        raise UnreadableError(f"invalid YAML: {told[:SHOWN_MAX]}", mark.line + 1 if mark else 0) from error
     except (YAMLError, ValueError, OverflowError) as error:
         first = (str(error).strip() or "unreadable").splitlines()[0]
-        raise UnreadableError(f"this is not YAML: {first[:SHOWN_MAX]}", 0) from error
+        raise UnreadableError(f"invalid YAML: {first[:SHOWN_MAX]}", 0) from error
