@@ -5,6 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.json import object_at
+from skep.model.views import ApplyOptions
+from skep.planner.service_spec import FIRST_FORMAT, FORMAT
 from skep.specs.parse import SourceFile
 from tests.sim.container_farm import HOUR_S
 from tests.sim.controller import Simulation, managers, simulation, texts, workers
@@ -175,3 +178,152 @@ def test_min_ready_bounds_the_cost_of_a_late_crash(unavailable: int) -> None:
         assert await is_told(sim)
 
     starting_from(GOOD, body)
+
+
+async def start_canary(sim: Simulation, release: Spec = FIXED) -> None:
+    await sim.apply({**STRICT, **release})
+    await sim.until(lambda _: len(services(sim)) == 2, 30)
+
+
+async def expect_no_canary(sim: Simulation) -> None:
+    for _ in range(10):
+        await sim.clock.sleep(1)
+        assert services(sim) == ["web"]
+
+
+def start_tasks_in(sim: Simulation, seconds: float) -> None:
+    sim.world.kernel.timings = replace(sim.world.kernel.timings, task_start_s=seconds)
+
+
+async def messages(sim: Simulation) -> str:
+    return "\n".join(condition.message for condition in of_web(await sim.views()).conditions)
+
+
+@pytest.mark.parametrize(
+    "shared", [{"Mounts": ["data:/data"]}, {"Mounts": ["d{{.Task.Slot}}:/data"]}, {"Networks": ["host"]}]
+)
+def test_no_canary_shares_data_or_host_ports(shared: Spec) -> None:
+    spec = {**GOOD, **shared, "Updating": {"MaxUnavailable": 0, "MaxSurge": 1}}
+
+    async def body(sim: Simulation) -> None:
+        await sim.apply({**spec, **FIXED})
+        await expect_no_canary(sim)
+
+    starting_from(spec, body)
+
+
+@pytest.mark.parametrize(("replica_start_s", "generation"), [(7, 2), (3000, 3)], ids=["good", "stalled"])
+def test_the_rollout_deadline_starts_after_the_canary(replica_start_s: float, generation: int) -> None:
+    async def body(sim: Simulation) -> None:
+        start_tasks_in(sim, 12)
+        updating = {"MaxUnavailable": 0, "ProgressDeadline": 20, "FailureAction": "rollback"}
+        await start_canary(sim, {**FIXED, "Updating": updating})
+        await sim.clock.sleep(15)
+        start_tasks_in(sim, replica_start_s)
+        await sim.clock.sleep(40)
+        assert of_web(await sim.views()).generation == generation
+
+    starting_from(STRICT, body)
+
+
+def test_a_canary_that_never_starts_fails_the_release() -> None:
+    async def body(sim: Simulation) -> None:
+        assert sim.core is not None
+        before = running_tasks(sim)
+        start_tasks_in(sim, 3000)
+        await start_canary(sim, {**FIXED, "Updating": {"MaxUnavailable": 0, "ProgressDeadline": 10}})
+        await sim.core.scale(WEB, 8, "sim")
+        for _ in range(30):
+            await sim.clock.sleep(1)
+            assert "8 outdated" not in await messages(sim)
+        assert await is_told(sim)
+        assert "the canary did not start within 10 s: its task is preparing" in await messages(sim)
+        [service] = sim.world.swarms()[0].services.listed()
+        assert (service.spec["Mode"], running_tasks(sim)) == ({"Replicated": {"Replicas": 8}}, before)
+
+    starting_from(STRICT, body)
+
+
+@pytest.mark.parametrize("release", ["spec", "retry", "resolve"])
+def test_pause_during_the_canary_withholds_the_release(release: str) -> None:
+    async def body(sim: Simulation) -> None:
+        assert sim.core is not None
+        before = running_tasks(sim)
+        if release == "resolve":
+            for digest in ("sha256:first", "sha256:second"):
+                await sim.converged(90)
+                before = running_tasks(sim)
+                sim.world.registry["web:1"] = digest
+                await sim.core.apply([SourceFile("sim", texts([STRICT]))], "sim", ApplyOptions(resolve=True))
+        elif release == "retry":
+            await sim.apply({**STRICT, "Image": BAD})
+            await sim.clock.sleep(20)
+            sim.world.swarms()[0].services.bad_images.clear()
+            await sim.core.retry(WEB, "sim")
+        else:
+            await sim.apply({**STRICT, **FIXED})
+        await sim.until(lambda _: len(services(sim)) == 2, 30)
+        await sim.core.pause(WEB, "sim")
+        await sim.clock.sleep(20)
+        assert (running_tasks(sim), services(sim)) == (before, ["web"])
+        await sim.core.resume(WEB, "sim")
+        await sim.until(lambda _: len(services(sim)) == 2, 30)
+        await sim.converged(90)
+        assert not running_tasks(sim) & before
+
+    starting_from(STRICT, body)
+
+
+@pytest.mark.parametrize("then", ["free", "delete", "hold"])
+def test_an_abandoned_canary_is_removed(then: str) -> None:
+    async def body(sim: Simulation) -> None:
+        assert sim.core is not None
+        await start_canary(sim)
+        if then == "free":
+            await sim.core.free(WEB, "sim")
+        elif then == "hold":
+            await sim.apply({**STRICT, "Networks": ["nope"]})
+        else:
+            [swarm] = sim.world.swarms()
+            swarm.services.remove(next(s.id for s in swarm.services.listed() if s.name == "web"))
+            await sim.delete(GOOD)
+        await sim.clock.sleep(10)
+        assert services(sim) == ([] if then == "delete" else ["web"])
+
+    starting_from(STRICT, body)
+
+
+def test_the_canary_sees_the_name_of_the_workload() -> None:
+    async def body(sim: Simulation) -> None:
+        env = {"A": "{{ .Service.Name }}-{{.Task.Slot}}", "B": '{{"{{"}}.Service.Name}}'}
+        await start_canary(sim, {"Env": env, "Mounts": ["{{.Service.Name}}-d:/data:ro"]})
+        [canary] = [s for s in sim.world.swarms()[0].services.listed() if s.name != "web"]
+        container = object_at(canary.spec, "TaskTemplate", "ContainerSpec")
+        assert container["Env"] == ["A=web-{{.Task.Slot}}", f"B={env['B']}"]
+        assert container["Mounts"] == [{"Type": "volume", "Source": "web-d", "Target": "/data", "ReadOnly": True}]
+
+    starting_from(STRICT, body)
+
+
+@pytest.mark.parametrize("format", range(FIRST_FORMAT, FORMAT + 1))
+def test_an_upgrade_leaves_a_released_service_alone(format: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    spec = {**STRICT, "StopGrace": 1.5}  # The formats render this differently.
+    monkeypatch.setattr("skep.controller.services.FORMAT", format)
+    monkeypatch.setattr("skep.planner.service_spec.needs_canary", lambda *_, **__: False)
+    before: list[object] = []
+
+    def state(sim: Simulation) -> list[object]:
+        return [running_tasks(sim), *(s.version for s in sim.world.swarms()[0].services.listed())]
+
+    async def earlier(sim: Simulation) -> None:
+        await sim.apply({**spec, "Labels": {"released": "yes"}} if format == FORMAT else spec)
+        await sim.converged(90)
+        before.extend(state(sim))
+        monkeypatch.undo()
+
+    async def upgraded(sim: Simulation) -> None:
+        await expect_no_canary(sim)
+        await sim.converged(30)
+        assert state(sim) == before
+
+    starting_from(spec, earlier, upgraded)

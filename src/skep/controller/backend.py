@@ -1,6 +1,6 @@
 """The interface between the reconciler and its backends: machine groups and workloads."""
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -32,6 +32,7 @@ class Resolved:
     poll_s: polling interval for plugins without an event stream.
     refusal: a hold that only the user can clear. Dry runs show it too.
     share: the other groups of a group's Swarm.
+    discard_canary: removes a service's canary. Called when the workload is held, deleted or freed.
     """
 
     desired: Desired
@@ -41,6 +42,7 @@ class Resolved:
     poll_s: float | None = None
     refusal: str = ""
     share: DrainScope = ALONE
+    discard_canary: Callable[[], Awaitable[None]] | None = None
 
 
 class Backend(Protocol):

@@ -49,7 +49,8 @@ async def pin_on_swarm(document: SpecDocument, record: Record, image: str, manag
 
     While paused, the image stays that of the update that the Swarm is finishing (W49).
     """
-    if document.paused is None or is_automatic(document) or record.image_spec != image:
+    is_finishing = document.paused is not None and record.begun != record.settled
+    if not is_finishing or is_automatic(document) or record.image_spec != image:
         record = pin_settled(document, record, image) or record
     if manager is None or not is_due(document, record, image):
         return record

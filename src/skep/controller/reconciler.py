@@ -14,7 +14,7 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
 import structlog
@@ -190,6 +190,7 @@ class LastReconcile:
     at_s: float
     rested_s: float = 0.0
     differs_from_backup: bool = False
+    discard_canary: Callable[[], Awaitable[None]] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,6 +310,8 @@ class Reconciler:
         desired, record = resolved.desired, resolved.record
         before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
         listed = await resolved.actuator.observe(desired)
+        if resolved.discard_canary and (desired.hold or desired.removed):
+            await resolved.discard_canary()
         if self._is_idle(resolved, before, listed):
             self._note_unchanged(resolved)
             await self._event_log.flush()
@@ -359,6 +362,7 @@ class Reconciler:
             resolved.cluster,
             self._clock.monotonic_s(),
             differs_from_backup=state.differs_from_backup,
+            discard_canary=resolved.discard_canary,
         )
         self._last_inputs[key] = _LastInputs(resolved.desired, state.listed, updated)
         _log_counts(desired, observed, settled.ledger, plan)
@@ -408,6 +412,9 @@ class Reconciler:
         """
         if self._actions.running(key):
             return ReconcileResult()
+        if (seen := self._seen.get(key)) and seen.discard_canary:
+            with suppress(SkepError):  # `free` must also work while the cluster is unreachable.
+                await seen.discard_canary()
         await self._records.erase(key)
         self._actions.settled(key, set(self._actions.outcomes(key)))
         self._drop(key)
@@ -464,7 +471,7 @@ class Reconciler:
             observed_generation=desired.generation,
             conditions=conditions(desired, observed, ledger, plan, record.conditions, wall_s, now_s),
             ledger=ledger,
-            begun=record.begun if desired.withheld else desired.generation,
+            begun=record.begun if desired.withheld or any(m.canary for m in observed.members) else desired.generation,
             settled=desired.generation if done else record.settled,
             complete=with_complete(record, desired.generation) if done else record.complete,
             settled_image=record.image if done else record.settled_image,

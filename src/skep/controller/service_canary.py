@@ -4,9 +4,12 @@ Swarm stops an old replica as soon as its replacement starts, and a change of Mo
 can be held back within a service, so the canary runs as a separate service.
 """
 
+import re
+from collections.abc import Mapping
+
 from skep.controller.service_status import error_of
 from skep.model.engine import EXITED_STATES, Task
-from skep.model.json import JsonObject, object_at
+from skep.model.json import Json, JsonObject, object_at
 from skep.model.spec import WorkloadSpec
 from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL, canary_name
 
@@ -14,17 +17,27 @@ from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_L
 def spec_of(service: JsonObject) -> JsonObject:
     """One replica of the service's template. It has no ports, aliases or user labels, so it receives no traffic."""
     labels, template = object_at(service, "Labels"), object_at(service, "TaskTemplate")
-    networks = template.get("Networks")
+    networks, container = template.get("Networks"), object_at(template, "ContainerSpec")
+    named = {key: _with_name(container[key], str(service["Name"])) for key in ("Env", "Mounts") if key in container}
     return {
         "Name": canary_name(str(service["Name"])),
         "Labels": {name: labels[name] for name in (CONTROLLER_LABEL, WORKLOAD_LABEL, UID_LABEL, FINGERPRINT_LABEL)},
         "Mode": {"Replicated": {"Replicas": 1}},
         "TaskTemplate": {
             **template,
-            "ContainerSpec": {**object_at(template, "ContainerSpec"), "Labels": {}},
+            "ContainerSpec": {**container, **named, "Labels": {}},
             "Networks": [{"Target": object_at(n)["Target"]} for n in networks] if isinstance(networks, list) else [],
         },
     }
+
+
+def _with_name(value: Json, name: str) -> Json:
+    """Expand {{.Service.Name}} to `name`. Swarm would expand it to the canary's name."""
+    if isinstance(value, str):
+        return re.sub(r"{{ *\.Service\.Name *}}", name, value)
+    if isinstance(value, Mapping):
+        return {key: _with_name(part, name) for key, part in value.items()}
+    return [_with_name(part, name) for part in value] if isinstance(value, list) else value
 
 
 def verdict(spec: WorkloadSpec, task: Task, *, recreates: bool) -> str | None:

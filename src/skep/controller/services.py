@@ -279,7 +279,15 @@ class ServiceBackend:
         desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
         actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers)
         poll_s = MOVES_POLL_S if moves or missing else None
-        return Resolved(desired, record, actuator, cluster, poll_s, refusal=refusal or nowhere)
+        return Resolved(
+            desired,
+            record,
+            actuator,
+            cluster,
+            poll_s,
+            refusal=refusal or nowhere,
+            discard_canary=actuator.discard_canary,
+        )
 
     async def _last_complete(self, document: SpecDocument, record: Record, workload: Workload) -> Workload | None:
         """The last fully rolled-out revision, while a release with another template or Mode is unfinished."""
@@ -407,6 +415,7 @@ class ServiceActuator:
         self._clusters = clusters
         self._clock, self._rng = clock, rng
         self._canary: Service | None = None
+        self._expects_canary = False
         self.tasks: tuple[Task, ...] = ()
 
     async def observe(self, desired: Desired) -> Observed:
@@ -459,6 +468,9 @@ class ServiceActuator:
         is_earlier = desired.fingerprint not in ("", member.fingerprint)
         if is_earlier and (workload.is_asked_anew or not found.update_state.startswith("rollback")):
             member = replace(member, detail="", trouble=None)
+        self._expects_canary = (is_earlier or member.rolled_back) and self._needs_canary(desired, found, tasks)
+        if self._expects_canary:
+            member = replace(member, canary="started" if self._has_canary(desired) else "needed")
         # A failed release is reported after it has been undone.
         return Observed((replace(member, drift=(FAILED,), rolled_back=False) if needs_undo else member,))
 
@@ -604,6 +616,17 @@ class ServiceActuator:
             return
         await self._apply(desired.fingerprint, advance, is_retry)
 
+    def _needs_canary(self, desired: Desired, found: Service, tasks: Sequence[Task]) -> bool:
+        workload = self._workload
+        if not workload.rendered or not any(t.runs for t in tasks):
+            return False
+        changed = workload.changed(_without_drains(found), desired.fingerprint)
+        recreates = service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
+        return service_spec.needs_canary(workload.spec, changed, recreates=recreates)
+
+    def _has_canary(self, desired: Desired) -> bool:
+        return self._canary is not None and self._canary.labels.get(FINGERPRINT_LABEL) == desired.fingerprint
+
     async def _passes_canary(self, desired: Desired) -> bool:
         """Test the release on a canary if it needs one, and mark a failure on the service.
 
@@ -613,15 +636,12 @@ class ServiceActuator:
         found = await self._find(engine, workload)
         if found is None:
             return True
-        own = _without_drains(found)
-        spec = workload.spec_for(own, desired.fingerprint)
-        recreates = service_spec.modes_differ(found.spec, spec)
-        if not service_spec.needs_canary(
-            workload.spec, workload.changed(own, desired.fingerprint), recreates=recreates
-        ):
-            return True
         tasks = await engine.tasks({"service": [found.id]})
-        if not any(t.runs for t in tasks) or not (error := await self._canary_error(desired, spec, recreates)):
+        if not self._needs_canary(desired, found, tasks):
+            return True
+        spec = workload.spec_for(_without_drains(found), desired.fingerprint)
+        recreates = service_spec.modes_differ(found.spec, spec)
+        if not (error := await self._canary_error(desired, spec, recreates)):
             return True
         before = await self._undo_target(engine, found, tasks) if found.update_state == "updating" else None
         failed = _merged_with_live(found.spec, spec, is_forced=False, served=self._served(found, tasks))
@@ -632,18 +652,32 @@ class ServiceActuator:
 
     async def _canary_error(self, desired: Desired, spec: JsonObject, recreates: bool) -> str:
         workload, engine = self._ready()
-        if self._canary is None or self._canary.labels.get(FINGERPRINT_LABEL) != desired.fingerprint:
+        if not self._has_canary(desired):
             await self._remove_canary(engine)
             await engine.create_service(service_canary.spec_of(spec))
         tasks = await engine.tasks({"service": [self._canary.id]}) if self._canary else ()
         for task in tasks:
             if (error := service_canary.verdict(workload.spec, task, recreates=recreates)) is not None:
                 return error
+        starting_s = self._elapsed_s(
+            "canary start", self._canary and not any(t.runs for t in tasks) and self._canary.id
+        )
+        if 0 < desired.limits.progress_s <= starting_s:
+            state = tasks[-1].state if tasks else "missing"
+            return f"the canary did not start within {desired.limits.progress_s:g} s: its task is {state}"
         monitor_s = service_spec.monitor_s(workload.spec)
         if self._elapsed_s("canary", {t.id for t in tasks if t.runs}) < monitor_s:
             name = service_spec.canary_name(workload.spec.name)
             raise NotReadyError(f"testing the release: service {name} must run for {monitor_s:g} s")
         return ""
+
+    async def discard_canary(self) -> None:
+        """Remove the canary of a workload that is held, deleted or freed. It may be newer than the last observation."""
+        workload = self._workload
+        if workload.engine is not None and (self._canary or self._expects_canary):
+            canary = await _named(workload.engine, service_spec.canary_name(workload.spec.name))
+            if canary is not None and workload.owner.owns(canary):
+                await workload.engine.remove_service(canary.id)
 
     async def _remove_canary(self, engine: Engine) -> None:
         if self._canary is not None:

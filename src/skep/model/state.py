@@ -64,6 +64,7 @@ class Member:
     completed, failed: a job's successful containers, and replicas that have used up their attempts.
     trouble: the kind of its tasks' errors.
     votes: a dead manager counts towards the quorum until it is removed from Raft.
+    canary: set while a release has yet to pass its canary; "started" once that canary exists.
     """
 
     id: str
@@ -89,6 +90,7 @@ class Member:
     detail: str = ""
     trouble: NoteKind | None = None
     votes: bool = True
+    canary: Literal["", "needed", "started"] = ""
 
     @property
     def healthy(self) -> bool:

@@ -236,6 +236,8 @@ def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: f
         return None if waits else before
     seen = _counted(take(desired, observed, ledger), now_s)
     seen = replace(seen, complete=is_converged(desired, observed, ledger))
+    if any(member.canary == "started" for member in observed.members):
+        known = None  # The canary has its own deadline. The rollout's deadline starts after it.
     return None if waits and not seen.complete else _better(seen, known)
 
 

@@ -204,8 +204,10 @@ def needs_canary(spec: WorkloadSpec, changed: Sequence[str], *, recreates: bool)
     template = [path for path in changed if path.startswith("TaskTemplate")]
     if spec.restart.once or tolerates_failures(spec.updating) or (spec.mode == "replicated" and not spec.count):
         return False
+    if clash_of(spec) or writes_to_data(spec):
+        return False
     if recreates:
-        return bool(template and surge_of(spec.updating, 1)) and not (clash_of(spec) or writes_to_data(spec))
+        return bool(template and surge_of(spec.updating, 1))
     surge, unavailable = _rollout_limits(spec)
     restarts = any(not path.startswith("TaskTemplate.Placement") for path in template)
     return restarts and bool(surge) and not unavailable and spec.updating.max_unavailable is not None
