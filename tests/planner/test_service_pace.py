@@ -7,6 +7,7 @@ import pytest
 
 from skep.model.spec import HealthCheck, Mount, Port, Restart, Rolling, WorkloadSpec
 from skep.planner.messages import pace
+from skep.planner.service_spec import needs_canary
 
 WEB = WorkloadSpec("web", "web:1", 5)
 CHECK = HealthCheck(("CMD", "true"))
@@ -45,3 +46,9 @@ STOPPED = "expect downtime: the only replica is stopped before its successor sta
 )
 def test_a_plan_tells_how_many_replicas_are_away_at_a_time(changes: dict[str, Any], told: str) -> None:
     assert pace(replace(WEB, **changes)) == told
+
+
+@pytest.mark.parametrize(("check", "ready_s", "canary"), [(CHECK, 0, False), (CHECK, None, True), (None, 0, True)])
+def test_a_health_check_with_min_ready_0_skips_the_canary(check, ready_s, canary) -> None:
+    spec = replace(WEB, health_check=check, updating=Rolling(1, 0, ready_s))
+    assert needs_canary(spec, ["TaskTemplate.ContainerSpec.Image"], recreates=False) is canary

@@ -208,6 +208,8 @@ def needs_canary(spec: WorkloadSpec, changed: Sequence[str], *, recreates: bool)
         return False
     if recreates:
         return bool(template and surge_of(spec.updating, 1))
+    if spec.updating.min_ready_s == 0 and has_health_check(spec):  # Swarm itself waits for the health check
+        return False
     surge, unavailable = _rollout_limits(spec)
     restarts = any(not path.startswith("TaskTemplate.Placement") for path in template)
     return restarts and bool(surge) and not unavailable and spec.updating.max_unavailable is not None
