@@ -21,7 +21,7 @@ from tests.api.unix_adapter import UnixAdapter
 from tests.api.whole import LateFront, WholeFront
 
 schema = schemathesis.openapi.from_dict(create_api(FrontDouble()).openapi())
-# A stream never ends; test_stream.py reads it.
+# A stream never ends; test_event_stream.py reads it.
 finite = schema.exclude(operation_id="stream_events")
 
 

@@ -1,6 +1,7 @@
 """The fault scenarios F1 to F9 of semantics.md 6.2, clause by clause, in virtual time and watched act by act.
 
-F3 is in test_containers_sim.py, F10 in test_lost_engines.py, F11 in test_containers_rolls.py and test_rollbacks.py.
+F3 is in test_containers_sim.py, F10 in test_lost_engines.py, F11 in test_container_rollouts.py and
+test_rollbacks.py.
 One seed alone: SKEP_SIM_SEED=17 pytest tests/sim/test_fault_scenarios.py.
 """
 

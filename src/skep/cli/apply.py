@@ -182,7 +182,7 @@ def apply(
 
     \b
     Examples:
-      skep apply -f quickstart.yaml --wait
+      skep apply -f examples/quickstart.yaml --wait
       skep apply -f groups/ -f web.json --why "scale up for the sale"
       cat web.yaml | skep apply -f -
       skep apply -f web.yaml --if-generation 4
@@ -199,7 +199,7 @@ def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, for
 
     \b
     Examples:
-      skep plan -f quickstart.yaml
+      skep plan -f examples/quickstart.yaml
       skep plan -f groups/ -o json
       skep plan -f web.yaml --adopt
     """
@@ -225,7 +225,7 @@ def delete(
 
     \b
     Examples:
-      skep delete -f quickstart.yaml --wait
+      skep delete -f examples/quickstart.yaml --wait
       skep delete -f managers.yaml --cascade
       skep delete -f web.yaml --orphan
     """

@@ -168,7 +168,7 @@ def _cli() -> None:
     \b
     Examples:
       skep serve &
-      skep apply -f quickstart.yaml --wait
+      skep apply -f examples/quickstart.yaml --wait
       skep status
     """
 
