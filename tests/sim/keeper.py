@@ -218,7 +218,7 @@ class Keeper:
             try:
                 await self._ask(lambda core: core.apply(files, "sim"))
             except RefusedError as error:
-                assert "is being deleted" in str(error), error
+                assert "being deleted" in str(error), error
                 await self._sleep(5.0)
                 continue
             self.sim.world.kernel.history.append(f"{self._now_s():9.3f} .. applied {files[0].text}")
