@@ -111,8 +111,8 @@ OF_GROUPS = (
     Mutant(
         "creations in flight are forgotten per slot",
         "planner",
-        "holders} | {e.slot for e in census.creating}",
-        "holders}",
+        "(*census.creating, *updating)",
+        "updating",
     ),
     Mutant(
         "members are taken in the order in which they were listed",
