@@ -237,7 +237,6 @@ class ServiceBackend:
         spec = pause_on_failure(spec) if is_automatic(document) else spec
         places = self._topology.places(world)
         engine, hold, formed = await self._reach(cluster)
-        formed = formed or static
         names, missing = await self._names(spec, engine)
         owner_probes = None if document.removed else self._owner_probes
         owner = Owner(self._controller, document.uid, frozenset(document.lives), document.generation, owner_probes)
@@ -258,7 +257,7 @@ class ServiceBackend:
             rendered,
             document.adopt,
             gone,
-            formed,
+            formed or static,
             login=login,
             is_asked_anew=document.generation > record.observed_generation,
             drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
@@ -279,15 +278,8 @@ class ServiceBackend:
         desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
         actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers)
         poll_s = MOVES_POLL_S if moves or missing else None
-        return Resolved(
-            desired,
-            record,
-            actuator,
-            cluster,
-            poll_s,
-            refusal=refusal or nowhere,
-            discard_canary=actuator.discard_canary,
-        )
+        refusal = refusal or nowhere
+        return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
 
     async def _last_complete(self, document: SpecDocument, record: Record, workload: Workload) -> Workload | None:
         """The last fully rolled-out revision, while a release with another template or Mode is unfinished."""
