@@ -1,0 +1,200 @@
+"""The overview: problems, clusters, groups, nodes, services and replicas, as flat lists of items with an `id`.
+
+Times are wall times, or 0 if unknown. Items hold no ages, so they do not change as time passes. The docstrings become
+OpenAPI descriptions, so they use the JSON field names.
+"""
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Attention(StrEnum):
+    """Who acts next on a problem, most urgent first."""
+
+    NEEDS_YOU = "needs-you"
+    """Waiting will not help, or has not helped for a long time."""
+    UNDER_WAY = "under-way"
+    """skep or the Swarm is working on it."""
+    ON_PURPOSE = "on-purpose"
+    """A user drained or paused it."""
+
+
+class ReplicaState(StrEnum):
+    """The state of a replica, worst first. `old` runs an earlier release. `completed` belongs to a job."""
+
+    DEAD = "dead"
+    MISSING = "missing"
+    UNHEALTHY = "unhealthy"
+    UNKNOWN = "unknown"
+    WAITING = "waiting"
+    STARTING = "starting"
+    OLD = "old"
+    RUNNING = "running"
+    COMPLETED = "completed"
+
+
+class NodeState(StrEnum):
+    """The state of a node or machine. `down` includes a stopped machine and an unreachable engine."""
+
+    READY = "ready"
+    JOINING = "joining"
+    LEAVING = "leaving"
+    DOWN = "down"
+    LOST = "lost"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemView:
+    """One cause of a difference between the specs and reality. Its `id` stays the same until it is resolved.
+
+    `kind` is workload, group, node or cluster. `subject` is the ID of that item, and `name` its name.
+    `reason` has fixed values for programs. `cause` is for people. `error` quotes the engine or plugin.
+    `next` is the next automatic step and `then` the one after it. Both may be empty, or have no set time.
+    `advice` says what a user can do, and `command` is the command to start with.
+    `services` are the IDs of the services whose state it explains. `nodes` are the IDs of the nodes where it occurs.
+    """
+
+    id: str
+    attention: Attention
+    kind: str
+    subject: str
+    name: str
+    reason: str
+    cause: str
+    cluster: str = ""
+    error: str = ""
+    since_s: float = 0.0
+    next: str = ""
+    next_at_s: float = 0.0
+    then: str = ""
+    then_at_s: float = 0.0
+    advice: str = ""
+    command: str = ""
+    services: tuple[str, ...] = ()
+    nodes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterSummary:
+    """A cluster. `id` is its name. `kind` is as in ClusterView.
+
+    `managers` counts the Raft members, and `managersMayFail` how many more may fail without losing the quorum.
+    If the cluster cannot be read, it is `stale` and `error` says why. Its nodes and replicas are then those last seen,
+    at `observedAtSeconds`.
+    """
+
+    id: str
+    kind: str
+    managers: int = 0
+    managers_reachable: int = 0
+    managers_may_fail: int = 0
+    observed_at_s: float = 0.0
+    stale: bool = False
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class GroupSummary:
+    """A group. `id` is its name. `cluster` and `role` are empty outside a Swarm."""
+
+    id: str
+    cluster: str
+    role: str
+    desired: int
+    ready: int
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSummary:
+    """A Swarm node, a plain Engine, or a machine without a node.
+
+    `machine` and `group` are empty unless skep manages the machine. `nodeId` is empty unless it is in a Swarm.
+    `role` is manager, worker or empty. `availability` is active, pause, drain or empty.
+    CPU is in cores and memory in bytes; totals are 0 if unknown. Reservations include services that skep does not
+    manage. Use is the sum over the node's containers, or null if it has not been measured.
+    """
+
+    id: str
+    name: str
+    state: NodeState
+    cluster: str = ""
+    group: str = ""
+    machine: str = ""
+    node_id: str = ""
+    address: str = ""
+    role: str = ""
+    leader: bool = False
+    availability: str = ""
+    cpus: float = 0.0
+    cpus_reserved: float = 0.0
+    cpus_used: float | None = None
+    memory: int = 0
+    memory_reserved: int = 0
+    memory_used: int | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceSummary:
+    """A workload. `id` is its name. `mode` is replicated, global or job.
+
+    `previousImage` is set while replicas of an earlier release with another image are running.
+    """
+
+    id: str
+    cluster: str
+    image: str
+    mode: str
+    desired: int
+    ready: int
+    generation: int
+    previous_image: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ReplicaSummary:
+    """A replica that should run. `id` is its name, such as web.3, and stays the same when it is replaced.
+
+    `node` is the ID of its node, or empty if it is not placed. `error` is its last error.
+    """
+
+    id: str
+    service: str
+    node: str
+    state: ReplicaState
+    since_s: float = 0.0
+    restarts: int = 0
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Overview:
+    """The state of everything at the server's time `atSeconds`. A stream can resume from `version`."""
+
+    version: str
+    at_s: float
+    problems: tuple[ProblemView, ...] = ()
+    clusters: tuple[ClusterSummary, ...] = ()
+    groups: tuple[GroupSummary, ...] = ()
+    nodes: tuple[NodeSummary, ...] = ()
+    services: tuple[ServiceSummary, ...] = ()
+    replicas: tuple[ReplicaSummary, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RemovedItems:
+    """The IDs of the items that have left each list."""
+
+    problems: tuple[str, ...] = ()
+    clusters: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+    nodes: tuple[str, ...] = ()
+    services: tuple[str, ...] = ()
+    replicas: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class OverviewChange(Overview):
+    """The items that are new or changed since the previous version, each in full, and those that were removed."""
+
+    removed: RemovedItems = RemovedItems()
