@@ -224,4 +224,5 @@ def member(
         running=int(runs and health.health is Health.HEALTHY),
         detail=health.detail or description.detail,
         votes=description.votes and not health.dropped,
+        node=health.node,
     )

@@ -132,6 +132,7 @@ def _counting_tasks(view: KeyView, seen: LastReconcile) -> KeyView:
 
 
 def _member_view(kind: Kind, seen: LastReconcile, member: Member, entry: Entry | None, now: Now) -> MemberView:
+    node = member.node
     return MemberView(
         id=member.id,
         slot=member.slot or "",
@@ -143,6 +144,10 @@ def _member_view(kind: Kind, seen: LastReconcile, member: Member, entry: Entry |
         age_s=max(0.0, now.wall_s - member.created_s) if member.created_s else 0.0,
         doing=explain_entry(kind, entry) if entry else "",
         detail="leader" if member.leader else member.detail,
+        node=node.hostname if node else "",
+        address=node.address if node else "",
+        node_id=node.id if node else "",
+        availability=node.availability.value if node else "",
     )
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
+from skep.model.nodes import NodeSummary
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.spec import Key
 
@@ -65,6 +66,7 @@ class Member:
     trouble: the kind of its tasks' errors.
     votes: a dead manager counts towards the quorum until it is removed from Raft.
     canary: set while a release has yet to pass its canary; "started" once that canary exists.
+    node: a machine's Swarm node, if it has joined and the Swarm is reachable.
     """
 
     id: str
@@ -91,6 +93,7 @@ class Member:
     trouble: NoteKind | None = None
     votes: bool = True
     canary: Literal["", "needed", "started"] = ""
+    node: NodeSummary | None = None
 
     @property
     def healthy(self) -> bool:

@@ -17,6 +17,9 @@ class MemberView:
     `slot` is the logical ID or replica name, if any. `doing` describes the action in progress. `restarts` counts
     consecutive exits in the slot, and `lastError` describes the last exit or failure. `next` describes the next step,
     if any. It is due in `nextInSeconds`, at wall time `nextAtSeconds`; these are negative and 0 if it has no set time.
+
+    `node`, `nodeId` and `availability` (active, paused, draining or drained) describe the Swarm node of a machine or
+    replica. `machine` is the ID of the machine that a replica runs on, if a group manages it.
     """
 
     id: str
@@ -36,6 +39,9 @@ class MemberView:
     next: str = ""
     next_in_s: float = -1.0
     next_at_s: float = 0.0
+    node_id: str = ""
+    availability: str = ""
+    machine: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -166,7 +166,8 @@ def _merge_attachments(before: InstanceSpec, made: InstanceSpec) -> tuple[Attach
 def _merge_health(first: MemberHealth, second: MemberHealth) -> MemberHealth:
     worse = second if first.health is Health.HEALTHY else first
     detail = "; ".join(filter(None, (first.detail, second.detail))) if worse.health is Health.HEALTHY else worse.detail
-    return MemberHealth(worse.health, first.leader or second.leader, detail, first.dropped or second.dropped)
+    leader, dropped = first.leader or second.leader, first.dropped or second.dropped
+    return MemberHealth(worse.health, leader, detail, dropped, first.node or second.node)
 
 
 def _merge_errors(failures: Sequence[SkepError]) -> SkepError:

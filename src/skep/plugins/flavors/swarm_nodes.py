@@ -8,7 +8,7 @@ services move first, at their own update pace (semantics.md N12, N14, N15).
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from hashlib import sha256
 from random import Random
 
@@ -18,6 +18,7 @@ from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.machine import InstanceDescription, MemberHealth
+from skep.model.nodes import summary_of
 from skep.model.service_drain import is_moved, is_settled, leaving, nodes_left, returned
 from skep.model.state import Health, Life, Phase, Role
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
@@ -225,6 +226,10 @@ def health_of(role: Role, nodes: Sequence[Node]) -> MemberHealth:
     """Return a machine's health from its nodes, as ordered by `nodes_of`."""
     if not nodes:
         return MemberHealth(Health.UNKNOWN, detail="has not joined")
+    return replace(_health_of_joined(role, nodes), node=summary_of(nodes[0]))
+
+
+def _health_of_joined(role: Role, nodes: Sequence[Node]) -> MemberHealth:
     node = nodes[0]
     if sum(map(serves, nodes)) > 1:
         return MemberHealth(Health.HEALTHY, node.leader, f"{len(nodes)} nodes carry its label; remove one by hand")
