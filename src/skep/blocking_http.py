@@ -9,7 +9,7 @@ from __future__ import annotations
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from _socket import socket
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
     from typing import Any
 
     Scan = Callable[[str, int], tuple[Any, int]]
@@ -101,9 +101,10 @@ def quoted(text: str) -> str:
     return "".join(chr(one) if one in UNRESERVED else f"%{one:02X}" for one in raw)
 
 
-def write_request(method: str, path: str, body: object = None) -> bytes:
+def write_request(method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> bytes:
     """A request that asks to close the connection after it; a body is sent as JSON."""
-    head = f"{method} {path} HTTP/1.1\r\nHost: skep\r\nAccept: application/json\r\nConnection: close\r\n"
+    fields = {"Host": "skep", "Accept": "application/json", "Connection": "close", **(headers or {})}
+    head = f"{method} {path} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in fields.items())
     if body is None:
         return f"{head}\r\n".encode("ascii")
     content = write_json(body).encode("ascii")
@@ -124,13 +125,34 @@ def read_answer(receive: Callable[[int], bytes]) -> tuple[int, bytes]:
     """Read the status and body from `receive`, which works like `socket.recv`. Raises AnswerError."""
     source = _Source(receive)
     try:
-        first, *lines = source.until(b"\r\n\r\n").split(b"\r\n")
-        protocol, status, *_ = first.split(b" ", 2)
-        if not protocol.startswith(b"HTTP/1."):
-            raise ValueError
-        return int(status), _body(source, dict(map(_header, lines)))
+        status, headers = _head(source)
+        return status, b"".join(_body(source, headers))
     except ValueError as error:
-        raise ResponseError(str(error) or "the response is not HTTP") from error
+        raise ResponseError(str(error)) from error
+
+
+def read_stream(receive: Callable[[int], bytes]) -> tuple[int, Iterator[bytes]]:
+    """Read the status, and return the parts of the body as they arrive. Raises ValueError for invalid HTTP.
+
+    The size limit applies to each part, so the body may be endless.
+    """
+    source = _Source(receive)
+    status, headers = _head(source)
+
+    def parts() -> Iterator[bytes]:
+        for part in _body(source, headers):
+            source.reset_limit()
+            yield part
+
+    return status, parts()
+
+
+def _head(source: _Source) -> tuple[int, dict[bytes, bytes]]:
+    first, *lines = source.until(b"\r\n\r\n").split(b"\r\n")
+    protocol, status, *_ = first.split(b" ", 2)
+    if not protocol.startswith(b"HTTP/1."):
+        raise ValueError("the response is not HTTP")
+    return int(status), dict(map(_header, lines))
 
 
 def _header(line: bytes) -> tuple[bytes, bytes]:
@@ -138,20 +160,18 @@ def _header(line: bytes) -> tuple[bytes, bytes]:
     return name.strip().lower(), value.strip().lower()
 
 
-def _body(source: _Source, headers: dict[bytes, bytes]) -> bytes:
+def _body(source: _Source, headers: dict[bytes, bytes]) -> Iterator[bytes]:
     if headers.get(b"transfer-encoding") == b"chunked":
         return _chunks(source)
     length = headers.get(b"content-length")
-    return source.rest() if length is None else source.take(int(length))
+    return source.rest() if length is None else iter([source.take(int(length))])
 
 
-def _chunks(source: _Source) -> bytes:
+def _chunks(source: _Source) -> Iterator[bytes]:
     """Decode a chunked body. Trailers are ignored."""
-    found = []
     while size := int(source.until(b"\r\n").split(b";")[0], 16):
-        found.append(source.take(size))
+        yield source.take(size)
         source.take(2)
-    return b"".join(found)
 
 
 class _Source:
@@ -182,11 +202,12 @@ class _Source:
         self._held = whole[size:]
         return whole[:size]
 
-    def rest(self) -> bytes:
-        parts = [self._held]
-        while more := self._next():
-            parts.append(more)
-        return b"".join(parts)
+    def rest(self) -> Iterator[bytes]:
+        yield self._held
+        yield from iter(self._next, b"")
+
+    def reset_limit(self) -> None:
+        self._received = 0
 
     def _more(self) -> bytes:
         more = self._next()

@@ -38,25 +38,28 @@ class Client:
         return self._call("DELETE", path, None, TIMEOUT_S)
 
     def _call(self, method: str, path: str, body: object, timeout_s: float) -> Any:
-        """Raises NoServer, Refusal or BrokenOff, or a plain Failure for other errors such as a timeout."""
+        """Raises NoServer, Refusal or ConnectionLost, or a plain Failure for other errors such as a timeout."""
         connection = socket(AF_UNIX, SOCK_STREAM)
         connection.settimeout(timeout_s)
         try:
-            self._connect(connection)
+            self.connect(connection)
             status, text = exchange(connection, write_request(method, path, body))
-        except TimeoutError as error:
-            raise Failure(f"the server at {self.path} did not respond within {timeout_s:g} s") from error
-        except OSError as error:
-            raise ConnectionLost(
-                f"lost the connection to the server at {self.path}: {error or type(error).__name__}"
-            ) from error
-        except ResponseError as error:
-            raise Failure(f"the process at {self.path} is not a skep server: {error}") from error
+        except (OSError, ResponseError) as error:
+            raise self.failure(error, timeout_s) from error
         finally:
             connection.close()
-        return self._read(status, text)
+        return self.decode(status, text)
 
-    def _connect(self, connection: socket) -> None:
+    def failure(self, error: Exception, timeout_s: float) -> Failure:
+        """The message for an error of the connection, or for a response that is not HTTP."""
+        if isinstance(error, TimeoutError):
+            return Failure(f"the server at {self.path} did not respond within {timeout_s:g} s")
+        if isinstance(error, OSError):
+            return ConnectionLost(f"lost the connection to the server at {self.path}: {error or type(error).__name__}")
+        return Failure(f"the process at {self.path} is not a skep server: {error}")
+
+    def connect(self, connection: socket) -> None:
+        """Connect a new unix socket to the server. Raises NoServer if no process listens."""
         try:
             connection.connect(str(self.path))
         except PermissionError as error:
@@ -69,7 +72,8 @@ class Client:
                 "start it with `skep serve`, or set its socket with --socket or SKEP_SOCKET"
             ) from error
 
-    def _read(self, status: int, text: bytes) -> Any:
+    def decode(self, status: int, text: bytes) -> Any:
+        """Parse the body of a response. Raises Refusal for an error status."""
         try:
             answer = read_json(text)
         except ValueError as error:

@@ -1,0 +1,75 @@
+"""Reads a stream of server-sent events from the API."""
+
+from __future__ import annotations
+
+from _socket import AF_UNIX, SHUT_RDWR, SOCK_STREAM, socket
+
+from skep.blocking_http import read_json, read_stream, write_request
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+    from typing import Any
+
+    from skep.cli.client import Client
+
+SILENCE_S = 60.0
+"""The server sends a heartbeat every 15 s, so a longer silence means that it hangs."""
+
+
+class EventStream:
+    """Yields the type and the parsed data of each event. An event without a type is a "message".
+
+    Each iteration opens a connection, and resumes after the last event that had an ID. It raises the same errors as
+    the requests of `Client`.
+    """
+
+    def __init__(self, client: Client, path: str, timeout_s: float = SILENCE_S) -> None:
+        self.last_id = ""
+        self._client, self._path, self._timeout_s = client, path, timeout_s
+        self._connection: socket | None = None
+        self._closed = False
+
+    def __iter__(self) -> Iterator[tuple[str, Any]]:
+        self._connection = connection = socket(AF_UNIX, SOCK_STREAM)
+        connection.settimeout(self._timeout_s)
+        try:
+            self._client.connect(connection)
+            if not self._closed:
+                yield from self._read(connection)
+        except (OSError, ValueError) as error:
+            if not self._closed:
+                raise self._client.failure(error, self._timeout_s) from error
+        finally:
+            connection.close()
+
+    def close(self) -> None:
+        """End the iteration without an error. Another thread may call this."""
+        self._closed = True
+        try:
+            if self._connection is not None:
+                self._connection.shutdown(SHUT_RDWR)
+        except OSError:
+            pass  # not connected
+
+    def _read(self, connection: socket) -> Iterator[tuple[str, Any]]:
+        headers = {"Accept": "text/event-stream"} | ({"Last-Event-ID": self.last_id} if self.last_id else {})
+        connection.sendall(write_request("GET", self._path, headers=headers))
+        status, parts = read_stream(connection.recv)
+        if status >= 400:
+            self._client.decode(status, b"".join(parts))
+        for fields in split_events(parts):
+            if b"id" in fields:
+                self.last_id = fields[b"id"].decode()
+            if b"data" in fields:
+                yield fields.get(b"event", b"message").decode(), read_json(fields[b"data"])
+
+
+def split_events(parts: Iterable[bytes]) -> Iterator[dict[bytes, bytes]]:
+    """The fields of each complete event. The server writes each field on one line."""
+    pending = b""
+    for part in parts:
+        *events, pending = (pending + part).split(b"\n\n")
+        for event in events:
+            fields = (line.partition(b":") for line in event.split(b"\n"))
+            yield {name: value.removeprefix(b" ") for name, _, value in fields}
