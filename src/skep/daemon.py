@@ -28,6 +28,7 @@ from skep.controller.clusters import ClusterRegistry
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters, kind_of
 from skep.controller.event_watch import Wakeups
+from skep.controller.node_engines import NodeAccess
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import NodeImages, build_example_image
 from skep.docker.registry_auth import Logins
@@ -207,6 +208,7 @@ async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) 
         clusters=clusters,
         wakeups=wakeups,
         mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
+        node_access=_node_access(settings, stack),
     )
     return Daemon(world, _options(settings), settings, own)
 
@@ -247,6 +249,18 @@ def _engines(settings: Settings) -> DockerEngines:
     tls = ({given: own} if own else {}) | dict(settings.tls())
     access = Access(tls, docker_folder(os.environ, home))
     return DockerEngines(settings.call_limit, settings.engine_timeout_s, access)
+
+
+def _node_access(settings: Settings, stack: AsyncExitStack) -> dict[str, NodeAccess]:
+    """Each cluster gets its own connections, because two clusters may have one template but different TLS files."""
+    tls = {one.cluster: one.files for one in settings.cluster_tls}
+    found = {}
+    for one in settings.node_endpoint:
+        access = Access(docker_config=docker_folder(os.environ, home_or_root()), default_tls=tls.get(one.cluster))
+        engines = DockerEngines(settings.call_limit, settings.engine_timeout_s, access)
+        stack.push_async_callback(engines.close)
+        found[one.cluster] = NodeAccess(one.template, engines)
+    return found
 
 
 def _options(settings: Settings) -> Options:

@@ -24,6 +24,7 @@ from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.group_readiness import GroupReadiness, KeyState
 from skep.controller.machine_groups import GroupBackend
+from skep.controller.node_engines import NodeAccess, NodeEngines, Replicas
 from skep.controller.ownership import OwnerProbes
 from skep.controller.preview import EffectPredictor, Preview
 from skep.controller.quorum_recovery import Recovery
@@ -90,6 +91,7 @@ class Dependencies:
     static: clusters defined in the settings.
     clusters: static clusters, and clusters formed by manager groups.
     mark_of_login: detects a new login of this host to an image's registry.
+    node_access: the setting `node_endpoint`, by cluster.
     """
 
     store: Store
@@ -103,6 +105,7 @@ class Dependencies:
     clusters: ClusterRegistry
     wakeups: Wakeups
     mark_of_login: MarkOfLogin = no_logins
+    node_access: Mapping[str, NodeAccess] = field(default_factory=dict)
 
 
 class ControlPlane:
@@ -135,6 +138,10 @@ class ControlPlane:
         self._reconcilers: dict[Kind, Reconciler] = {}
         self._records: RecordRepository | None = None
         self._view_cache = ViewCache(self._view_for_cache)
+        self.replicas = Replicas(self._catalog, world.clusters, self._seen_fresh)
+        self.node_engines = NodeEngines(
+            self._catalog, world.plugins, world.static, world.engines, world.node_access, self._seen, self._seen_fresh
+        )
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
@@ -392,6 +399,10 @@ class ControlPlane:
     def _seen(self, key: Key) -> LastReconcile | None:
         """Return the result of the last reconcile, or None before the first."""
         return self._reconcilers[key.kind].seen(key) if key.kind in self._reconcilers else None
+
+    async def _seen_fresh(self, key: Key) -> LastReconcile | None:
+        await self._refresh(key)
+        return self._seen(key)
 
     def _awaits_apply(self, key: Key) -> bool:
         """Whether the key waits for the user: its release failed, or it differs from a restored backup."""

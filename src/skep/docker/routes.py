@@ -90,12 +90,13 @@ class Access:
     """Credentials and tools for connecting to engines.
 
     tls: files by endpoint. docker_config: the Docker CLI's directory, with contexts and registry credentials; None
-    disables both. ssh: the OpenSSH command.
+    disables both. ssh: the OpenSSH command. default_tls: files for the endpoints that are not in `tls`.
     """
 
     tls: Mapping[str, TlsFiles] = field(default_factory=dict)
     docker_config: Path | None = None
     ssh: tuple[str, ...] = ("ssh",)
+    default_tls: TlsFiles | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,7 +181,7 @@ def open_route(endpoint: str, access: Access) -> Route:
         return Route("http://localhost", aiohttp.UnixConnector(rest, limit=0))
     if scheme == "ssh":
         return Route("http://docker", SshConnector(ssh_target(endpoint), access.ssh))
-    return _by_address(endpoint, access.tls.get(endpoint))
+    return _by_address(endpoint, access.tls.get(endpoint, access.default_tls))
 
 
 def _by_context(name: str, access: Access) -> Route:

@@ -282,6 +282,7 @@ class EngineState:
     architecture: str = ""
     labels: tuple[tuple[str, str], ...] = field(default=())
     nodes: tuple[tuple[str, bool], ...] = ()
+    node_id: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -105,6 +105,19 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         repeated=True,
         in_file="[clusters.NAME]",
     ),
+    Setting(
+        "node_endpoint",
+        "--node-endpoint",
+        "SKEP_NODE_ENDPOINT",
+        str,
+        "",
+        "NAME=TEMPLATE",
+        "Endpoint of each node's engine in a Swarm, for `skep exec`. Contains {address} or {hostname}, as in "
+        "ssh://root@{address}.",
+        shown="none",
+        repeated=True,
+        in_file="[clusters.NAME]",
+    ),
     _setting(
         "insecure_http",
         "",
@@ -238,6 +251,17 @@ class ClusterTls:
 
 
 @dataclass(frozen=True, slots=True)
+class NodeEndpoint:
+    """The template for the engine endpoints of a cluster's nodes."""
+
+    cluster: str
+    template: str
+
+    def __str__(self) -> str:
+        return f"{self.cluster}={self.template}"
+
+
+@dataclass(frozen=True, slots=True)
 class Settings:
     """The settings of `skep serve` (docs/settings.md). An empty `engine` or `node_image` is detected automatically.
     An empty listen address disables that listener."""
@@ -249,6 +273,7 @@ class Settings:
     engine: str
     clusters: tuple[StaticCluster, ...]
     cluster_tls: tuple[ClusterTls, ...]
+    node_endpoint: tuple[NodeEndpoint, ...]
     insecure_http: str
     tls_listen: str
     tls_cert: str
@@ -314,6 +339,20 @@ skep requires TLS 1.2 or newer. An engine's certificate must contain the host na
 Changes to TLS files, including the removal of a CA, apply to new connections without a restart.
 
 ssh never prompts. Configure keys, known hosts and jump hosts in your ssh configuration.
+
+## Engines of Swarm nodes
+
+`skep exec` needs the engine of the node that runs the container. skep already knows a cluster's `endpoints` and the
+machines of the docker plugin. For all other nodes, set a template:
+
+    [clusters.prod]
+    endpoints = ["ssh://root@manager-1"]
+    node_endpoint = "ssh://root@{address}"
+
+The same as a flag: `--node-endpoint 'prod=ssh://root@{address}'`. For a Swarm that skep formed, omit `endpoints`.
+
+The template can be any kind of endpoint, and uses the cluster's TLS files. `{address}` is the node's IP address in the
+Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values that are not a plain address or host name.
 
 ## Over TLS
 

@@ -9,9 +9,9 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError
-from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Setting, Settings, Value
+from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, NodeEndpoint, Setting, Settings, Value
 from skep.settings.folders import default_state_dir
-from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, without_password
+from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, node_template_fault, without_password
 from skep.specs.short_forms import duplicates, name_fault
 
 
@@ -39,7 +39,9 @@ T = TypeVar("T")
 
 _FOLDER_FILES: Final = ("ca.pem", "cert.pem", "key.pem")
 _FILE_KEYS: Final = ("tlscacert", "tlscert", "tlskey")
-_KEYS: Final = ("endpoints", "cert_path", *_FILE_KEYS)
+_TLS_KEYS: Final = ("cert_path", *_FILE_KEYS)
+_KEYS: Final = ("endpoints", *_TLS_KEYS, "node_endpoint")
+_TLS_SCHEMES: Final = ("tcp://", "https://")
 
 
 class ClusterSources(NamedTuple):
@@ -48,6 +50,7 @@ class ClusterSources(NamedTuple):
     table: Given | None
     clusters: Sequence[Given]
     tls: Sequence[Given]
+    node_endpoints: Sequence[Given]
 
 
 class Clusters(NamedTuple):
@@ -55,6 +58,7 @@ class Clusters(NamedTuple):
 
     clusters: tuple[StaticCluster, ...]
     tls: tuple[ClusterTls, ...]
+    node_endpoints: tuple[NodeEndpoint, ...]
     faults: tuple[Fault, ...]
 
 
@@ -77,9 +81,28 @@ def read_clusters(sources: ClusterSources) -> Clusters:
         for name, one in folders.items()
     }
     clusters = tuple(StaticCluster(name, one.value) for name, one in endpoints.items())
-    tls = tuple(_tls(files, named, endpoints, faults))
+    templates = _node_templates(tables, sources.node_endpoints, faults)
+    tls = tuple(_tls(files, named, endpoints, templates, faults))
     faults += _tls_conflicts(tls, files)
-    return Clusters(clusters, tls, tuple(faults))
+    return Clusters(clusters, tls, tuple(NodeEndpoint(*one) for one in templates.items()), tuple(faults))
+
+
+def _node_templates(
+    tables: Mapping[str, _Read[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
+) -> dict[str, str]:
+    """The `node_endpoint` of each cluster. The cluster need not be in the settings: a manager group may form it."""
+    found: dict[str, _Read[str]] = {}
+    for name, table in tables.items():
+        given = Given(table.value.get("node_endpoint"), f"{table.given.place}.node_endpoint", table.given.file)
+        if isinstance(given.value, str):
+            found[name] = _Read(given.value, given)
+        elif given.value is not None:
+            faults.append(given.fault('must be text in quotes, such as "ssh://root@{address}"'))
+    found |= _values_by_name(words, "NAME=TEMPLATE", faults)
+    for name, one in found.items():
+        if fault := node_template_fault(one.value):
+            faults.append(one.given.fault(f"{name}: {without_password(one.value)!r}: {fault}"))
+    return {name: one.value for name, one in found.items()}
 
 
 # --- Clusters from flags and variables
@@ -154,7 +177,7 @@ def _endpoints_of_tables(
         given = Given(endpoints, f"{one.given.place}.endpoints", one.given.file)
         if isinstance(endpoints, list) and endpoints and all(isinstance(word, str) for word in endpoints):
             found[name] = _Read(",".join(endpoints), given)
-        else:
+        elif endpoints is not None or "node_endpoint" not in one.value:
             faults.append(given.fault('must be a list of URLs, such as ["tcp://10.0.0.1:2376"]'))
     return found
 
@@ -165,13 +188,13 @@ def _files_of_tables(
     return {
         name: _Read(_of_table(one, faults), one.given)
         for name, one in tables.items()
-        if any(key in one.value for key in _KEYS[1:])
+        if any(key in one.value for key in _TLS_KEYS)
     }
 
 
 def _of_table(one: _Read[Mapping[str, object]], faults: list[Fault]) -> TlsFiles:
     folder, paths = Path(one.given.file).parent, {}
-    for key in _KEYS[1:]:
+    for key in _TLS_KEYS:
         if key in one.value:
             value = one.value[key]
             given = Given(value, f"{one.given.place}.{key}", one.given.file)
@@ -220,15 +243,17 @@ def _tls(
     files: Mapping[str, _Read[TlsFiles]],
     named: Mapping[str, object],
     endpoints: Mapping[str, _Read[tuple[str, ...]]],
+    templates: Mapping[str, str],
     faults: list[Fault],
 ) -> Iterator[ClusterTls]:
     """Pair TLS files with their endpoints. Skips clusters with invalid endpoints, which are already reported."""
     for name, one in files.items():
-        if name not in named:
+        if name not in named and name not in templates:
             faults.append(one.given.fault(f"there is no cluster {name}"))
-        elif name in endpoints:
-            spoken = tuple(word for word in endpoints[name].value if word.startswith(("tcp://", "https://")))
-            if not spoken:
+        elif name in endpoints or name not in named:
+            urls = endpoints[name].value if name in endpoints else ()
+            spoken = tuple(url for url in urls if url.startswith(_TLS_SCHEMES))
+            if not spoken and not templates.get(name, "").startswith(_TLS_SCHEMES):
                 faults.append(one.given.fault(f"{name} has TLS files but no tcp:// or https:// endpoint"))
             yield ClusterTls(name, one.value, spoken)
 
@@ -322,13 +347,15 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     socket = _path(given.get("socket")) or state_dir / "skep.sock"
     faults += _other_faults(given, state_dir, socket, values)
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
-    clusters = read_clusters(ClusterSources(inner.get("clusters"), words["clusters"], words["cluster_tls"]))
+    clusters = read_clusters(
+        ClusterSources(inner.get("clusters"), words["clusters"], words["cluster_tls"], words["node_endpoint"])
+    )
     faults += clusters.faults
     if faults:
         raise InvalidError(faults)
     values["call_limit"] = values["call_limit"] or 2 * (cores or os.cpu_count() or 1)
     made: dict[str, Any] = {**values, **tls_paths(given), "state_dir": state_dir, "config": config, "socket": socket}
-    return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls)
+    return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
 
 
 def _words(row: Setting, flags: Flags, env: Mapping[str, str]) -> list[Given]:
@@ -367,7 +394,8 @@ def _unknown(name: str, allowed: set[str], config: Path) -> Fault:
     if name in _NOT_IN_FILE:
         return Fault("cannot be set in this file, because it decides where the file is", name, str(config))
     if name in _REPEATED:
-        return Fault("must be set as cert_path in a [clusters.NAME] table", name, str(config))
+        key = "cert_path" if name == "cluster_tls" else name
+        return Fault(f"must be set as {key} in a [clusters.NAME] table", name, str(config))
     return Fault(f"unknown setting{_suggestion(name, sorted(allowed))}", name, str(config))
 
 

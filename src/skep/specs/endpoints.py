@@ -9,6 +9,8 @@ _PASSWORD = re.compile(r"(//[^/:@,]*):[^,]*@")
 
 _LISTENING = re.compile(r"([^:/@\s\[\]]*|\[[^/@\s\[\]]+\]):([0-9]{1,5})")
 
+_HOSTNAME = re.compile(r"\w[\w-]{0,62}(\.\w[\w-]{0,62}){0,20}", re.ASCII)
+
 WANTED = (
     "use unix:///PATH, tcp://HOST:PORT, http://HOST:PORT, https://HOST:PORT, ssh://[USER@]HOST[:PORT][/SOCKET] or "
     "context://NAME"
@@ -38,6 +40,31 @@ def endpoint_fault(endpoint: str) -> str:
     except ValueError as error:
         return str(error)
     return ""
+
+
+def node_endpoint(template: str, address: str, hostname: str) -> str:
+    """Fill in `{address}` and `{hostname}`. Raises ValueError if a needed value is invalid.
+
+    Nodes report these values themselves, so only a plain IP address and a plain host name are accepted.
+    """
+    if "{hostname}" in template and not _HOSTNAME.fullmatch(hostname):
+        raise ValueError(f"{hostname!r} is not a valid host name")
+    if "{address}" in template:
+        parsed = ip_address(address)
+        if parsed.is_unspecified or "%" in address:
+            raise ValueError(f"{address!r} is not the address of a host")
+        template = template.replace("{address}", f"[{parsed}]" if parsed.version == 6 else str(parsed))
+    return template.replace("{hostname}", hostname)
+
+
+def node_template_fault(template: str) -> str:
+    """The error in a template for `node_endpoint`, or an empty string."""
+    sample = node_endpoint(template, "192.0.2.1", "node-1")
+    if "{" in sample or "}" in sample:
+        return "the only placeholders are {address} and {hostname}"
+    if sample == template:
+        return "must contain {address} or {hostname}, as in ssh://root@{address}"
+    return endpoint_fault(sample)
 
 
 def ssh_target(endpoint: str) -> SshTarget:
