@@ -100,5 +100,5 @@ async def test_a_body_without_end_is_not_waited_for() -> None:
     async with web(endless, ends=False) as address:
         with pytest.raises(InvalidError, match="more than 100 bytes"):
             await UrlFetch(bytes_max=100).text(address)
-        with pytest.raises(UnavailableError, match=r"no answer within 0\.2 s"):
+        with pytest.raises(UnavailableError, match=r"no response within 0\.2 s"):
             await UrlFetch(timeout_s=0.2).text(address)

@@ -328,11 +328,11 @@ def test_up_applies_what_differs(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("files", "told"),
     [
-        ([], "Cleanup complete. Kept the installed packages and the folder .venv."),
+        ([], "Cleanup complete. Kept the installed packages and the directory .venv."),
         (
             ["certs/ca.pem"],
             "Cleanup complete. Kept the installed packages, the certificates in STATE/certs (delete them "
-            "when they are no longer in use) and the folder .venv.",
+            "when they are no longer in use) and the directory .venv.",
         ),
         (["mine"], "Kept files in STATE that skep did not create.\nCleanup complete. Kept the installed"),
     ],
@@ -362,7 +362,7 @@ def test_the_server_of_up_is_found_after_its_files_were_deleted(tmp_path: Path, 
 
 def test_down_names_the_links_to_infrakits_programs_too(tmp_path: Path) -> None:
     (tmp_path / "checkout" / "build").mkdir(parents=True)
-    assert _down(tmp_path, []).stdout.endswith("the installed packages and the folders .venv and build.\n")
+    assert _down(tmp_path, []).stdout.endswith("the installed packages and the directories .venv and build.\n")
 
 
 def _down(tmp_path: Path, files: Sequence[str]) -> subprocess.CompletedProcess[str]:

@@ -106,7 +106,7 @@ def test_every_fault_of_flags_and_environment_is_told_at_once(file: Path, tmp_pa
         "--cluster: the name '-x' must have only letters, digits and - _ . "
         "and must start and end with a letter or digit",
         "--cluster: d: tcp://a is listed twice",
-        '--cluster-tls: must be NAME=FOLDER, not "nonsense"',
+        '--cluster-tls: must be NAME=DIRECTORY, not "nonsense"',
         "--cluster-tls: …/none contains no accessible ca.pem, cert.pem or key.pem",
         "--cluster-tls: …/half contains only one of cert.pem and key.pem; both are needed",
         f"--cluster-tls: {Path.cwd()}/x contains no accessible ca.pem, cert.pem or key.pem",

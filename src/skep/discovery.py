@@ -29,7 +29,7 @@ def home_folder(instead: str) -> str:
     """The user's home folder. Raises NoHomeError, which suggests setting `instead`."""
     home = os.path.expanduser("~")
     if home == "~":
-        raise NoHomeError(f"user {os.getuid()} has no home folder: set HOME or {instead}")
+        raise NoHomeError(f"user {os.getuid()} has no home directory: set HOME or {instead}")
     return home
 
 

@@ -94,7 +94,7 @@ class UrlFetch:
                 _check_status(shown, response.status)
                 return self._bounded(shown, await read_start(response, self._bytes_max + 1))
         except TimeoutError as error:
-            raise UnavailableError(f"could not fetch {shown}: no answer within {self._timeout_s:g} s") from error
+            raise UnavailableError(f"could not fetch {shown}: no response within {self._timeout_s:g} s") from error
         except (aiohttp.InvalidURL, aiohttp.TooManyRedirects) as error:
             raise InvalidError([Fault(f"could not fetch {shown}: {type(error).__name__}")]) from error
         except (aiohttp.ClientError, OSError) as error:

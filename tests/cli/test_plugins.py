@@ -200,7 +200,7 @@ def test_a_socket_on_which_nobody_listens_is_stale_and_removed_when_it_is_stoppe
 def test_who_says_nothing_is_silent_and_named(folder: Path) -> None:
     with listening(folder / "mute"):
         [found] = _listed(folder)
-    assert (found["state"], found["pid"], found["detail"]) == ("silent", os.getpid(), "no answer within 2 s")
+    assert (found["state"], found["pid"], found["detail"]) == ("silent", os.getpid(), "no response within 2 s")
 
 
 def test_a_plugin_whose_backlog_is_full_is_not_taken_for_a_stale_one(folder: Path) -> None:

@@ -133,7 +133,7 @@ def test_a_manager_that_answers_with_a_quorum_is_found() -> None:
             if found is not None:
                 assert (await town.book.manager("managers")).endpoint == f"sim://{found.id}"
                 assert (await town.book.manager("")).endpoint == f"sim://{found.id}"
-        with pytest.raises(NotReadyError, match="no manager of cluster managers answers with a quorum"):
+        with pytest.raises(NotReadyError, match="no manager of cluster managers responds with a quorum"):
             await town.book.manager("managers")
 
     in_town(body)
@@ -255,7 +255,7 @@ def test_without_a_quorum_a_swarm_of_the_settings_has_no_manager() -> None:
             town.world.stop(machine)
         await town.clock.sleep(40.0)
         assert (await town.book.state("prod")).id
-        with pytest.raises(NotReadyError, match="no manager of cluster prod answers with a quorum"):
+        with pytest.raises(NotReadyError, match="no manager of cluster prod responds with a quorum"):
             await town.book.manager("prod")
 
     in_prod(body)
@@ -267,7 +267,7 @@ def test_engines_that_stand_alone_are_no_swarm_and_a_silent_one_is_unknown() -> 
         town.set_up(StaticCluster("lab", (f"sim://{machine.id}",)), StaticCluster("moon", ("sim://nowhere",)))
         with pytest.raises(NotReadyError, match="cluster lab is not a Swarm: it consists of plain Engines"):
             await town.book.state("lab")
-        with pytest.raises(NotReadyError, match="no engine of cluster moon has answered yet: sim://nowhere: conn"):
+        with pytest.raises(NotReadyError, match="no engine of cluster moon has responded yet: sim://nowhere: conn"):
             await town.book.manager("moon")
 
     in_town(body)

@@ -209,7 +209,7 @@ def test_while_no_engine_answers_nothing_is_fixed_and_nothing_made() -> None:
         lab.hosts["alpha"].halt()
         resolved = await lab.resolve()
         assert resolved.record == Record(WEB.key)
-        assert resolved.desired.hold == "no engine of cluster lab answers"
+        assert resolved.desired.hold == "no engine of cluster lab is reachable"
         assert resolved.refusal == ""
 
     run(main)

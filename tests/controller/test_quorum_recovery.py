@@ -51,7 +51,7 @@ def test_one_that_is_left_is_chosen(infos: list[EngineInfo | None], wanted: str,
     ("infos", "wanted", "why"),
     [
         ([], "", "cluster blue has no surviving manager to recover from: it has none"),
-        ([None, LOCKED, ALONE], "", "10.0.0.1 does not answer; 10.0.0.2 is locked; 10.0.0.3 is not a manager"),
+        ([None, LOCKED, ALONE], "", "10.0.0.1 is unreachable; 10.0.0.2 is locked; 10.0.0.3 is not a manager"),
         ([LEADS, LEFT], "10.0.0.2", "nothing to recover: cluster blue has a leader, 10.0.0.1"),
         ([LEFT, LEFT, LEFT], "10.0.0.1", "3 of 5 managers of cluster blue respond. This majority should elect"),
         ([LEFT, LEFT], "", "several managers of cluster blue are left: 10.0.0.1, 10.0.0.2. Use --from"),

@@ -139,7 +139,7 @@ def test_containers_are_watched_on_where_their_engines_have_become_a_swarm() -> 
 
 def test_a_cluster_that_never_answered_is_waited_for_in_words() -> None:
     found, _, seen = resolved("", silent=True)
-    assert found.desired.hold.startswith("no engine of cluster lab has answered yet: ")
+    assert found.desired.hold.startswith("no engine of cluster lab has responded yet: ")
     assert (found.record.made_on, seen) == ("", Observed())
 
 

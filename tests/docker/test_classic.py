@@ -170,7 +170,7 @@ async def test_a_replica_without_a_primary_is_given_up(tmp_path: Path) -> None:
         await behind.engine.info()
         engine = DockerEngine(behind.url, read_timeout_s=0.05)
         behind.manager.elected.clear()
-        with pytest.raises(UnavailableError, match="no answer in time"):
+        with pytest.raises(UnavailableError, match="no response in time"):
             await engine.info()
         behind.manager.elected.set()
         await engine.close()

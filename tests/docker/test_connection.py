@@ -57,7 +57,7 @@ async def test_an_answer_that_does_not_come_ends_in_time(tmp_path: Path) -> None
 
     async with serving(tmp_path / "s", say_nothing) as endpoint:
         wire = Connection(endpoint)
-        with pytest.raises(UnavailableError, match=r"could not wait on .*: no answer in time"):
+        with pytest.raises(UnavailableError, match=r"could not wait on .*: no response in time"):
             await wire.act("wait", "POST", "x", timeout_s=0.05)
         with pytest.raises(UnavailableError, match=r"could not follow on .*: the connection was idle for 0.05 s"):
             async with wire.stream(Request("follow", "GET", "events"), silence_s=0.05):
@@ -165,7 +165,7 @@ async def test_a_silent_engine_is_asked_for_its_version_once_by_all_who_wait(tmp
         engine = DockerEngine(f"unix://{tmp_path}/s", 4, read_timeout_s=0.2)
         for _ in range(2):
             answers = await asyncio.gather(*(engine.networks() for _ in range(4)), return_exceptions=True)
-            assert ["no answer in time" in str(answer) for answer in answers] == [True] * 4
+            assert ["no response in time" in str(answer) for answer in answers] == [True] * 4
         await engine.close()
     assert asked == [b"/version"] * 2
 

@@ -148,7 +148,7 @@ async def test_the_reason_of_a_failure_is_the_error(outer: Outer, container: str
 
 async def test_a_silent_outer_engine_is_told(tmp_path: Path) -> None:
     engine = DockerEngine(f"exec://a/unix://{tmp_path}/none")
-    with pytest.raises(UnavailableError, match="the container's host engine does not answer"):
+    with pytest.raises(UnavailableError, match="the container's host engine is unreachable"):
         await engine.containers({})
     await engine.close()
 

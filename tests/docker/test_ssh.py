@@ -117,7 +117,7 @@ async def test_what_ssh_says_is_the_error(tmp_path: Path, target: str, host: str
 
 async def test_no_process_is_left_by_an_ssh_that_hangs(tmp_path: Path) -> None:
     engine = reached(tmp_path, "hangs", read_timeout_s=0.5)
-    with pytest.raises(UnavailableError, match="no answer in time"):
+    with pytest.raises(UnavailableError, match="no response in time"):
         await engine.containers({})
     await engine.close()
     assert alive(tmp_path) == []

@@ -94,7 +94,7 @@ def _await_ready(folder: Path, process: "subprocess.Popen[bytes]") -> None:
         if _answers(folder / "docker.sock"):
             return
         time.sleep(0.05)
-    raise EngineMissingError(f"the tests' dockerd did not answer within {READY_WITHIN_S} s:\n{_tail(folder)}")
+    raise EngineMissingError(f"the tests' dockerd did not respond within {READY_WITHIN_S} s:\n{_tail(folder)}")
 
 
 def _answers(path: Path) -> bool:

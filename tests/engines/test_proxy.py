@@ -113,7 +113,7 @@ async def test_a_silent_engine_says_nothing_until_the_client_gives_up(
     proxy: Proxy, small: Small, client: DockerEngine
 ) -> None:
     proxy.add(silent, path="/containers/json", times=1)
-    with pytest.raises(UnavailableError, match="no answer in time"):
+    with pytest.raises(UnavailableError, match="no response in time"):
         await client.containers({})
     assert list(await client.containers({})) == []
 

@@ -72,7 +72,7 @@ class _Direct(Connection):
         try:
             answer = await asyncio.wait_for(asyncio.shield(doing), timeout_s)
         except TimeoutError as error:
-            raise UnavailableError(f"could not {request.what}: no answer in time") from error
+            raise UnavailableError(f"could not {request.what}: no response in time") from error
         if answer.status >= 400:
             raise engine_error(answer.status, answer.body.decode(), request.what, self.endpoint, request.meaning)
         return answer.body

@@ -47,7 +47,7 @@ class FakeClusters:
                     return engine
             except UnavailableError:
                 continue
-        raise NotReadyError(f"no manager of cluster {known.name} answers with a quorum behind it")
+        raise NotReadyError(f"no manager of cluster {known.name} responds with a quorum behind it")
 
     def _state(self, name: str) -> ClusterState:
         if not name and len(self.states) == 1:

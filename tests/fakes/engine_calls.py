@@ -51,7 +51,7 @@ class Calls:
         await asyncio.sleep(0)
         if not self._host().answers():
             await self._kernel.clock.sleep(self._kernel.timings.call_timeout_s)
-            raise UnavailableError(f"{self._endpoint}: no answer within {self._kernel.timings.call_timeout_s:.0f} s")
+            raise UnavailableError(f"{self._endpoint}: no response within {self._kernel.timings.call_timeout_s:.0f} s")
         return self._host()
 
     async def _act(self, name: str, do: Callable[[Host], T]) -> T:

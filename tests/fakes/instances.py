@@ -238,7 +238,7 @@ class SimInstances:
         """Its engine is asked: one that hangs lets the caller wait."""
         if self._running(instance).host.sick:
             await self._kernel.clock.sleep(self._kernel.timings.call_timeout_s)
-            raise UnavailableError(f"{SCHEME}{instance}: no answer in time")
+            raise UnavailableError(f"{SCHEME}{instance}: no response in time")
         holds = self._running(instance).host.images
         return [image for image in images if self._machines.host_images.get(image) not in (None, holds.get(image))]
 

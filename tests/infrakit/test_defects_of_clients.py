@@ -166,7 +166,7 @@ async def test_g07_each_method_has_a_deadline_of_its_own(tmp_path: Path) -> None
     async with listening(PluginDouble(INSTANCE | answers), tmp_path / "p"), asyncio.timeout(WITHIN_S):
         plugin = plugins.instance("p")
         provision = asyncio.create_task(plugin.provision(InstanceSpec()))
-        with pytest.raises(UnavailableError, match=r"could not call Instance.Validate .*: no answer within 0.1 s"):
+        with pytest.raises(UnavailableError, match=r"could not call Instance.Validate .*: no response within 0.1 s"):
             await plugin.validate(RawJson(b"{}"))
         assert not await plugin.describe({})
         assert not provision.done()

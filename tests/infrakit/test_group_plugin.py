@@ -262,7 +262,7 @@ def test_who_waits_for_a_destroy_is_told_when_nobody_answers() -> None:
         await site.commit(2)
         await site.converged()
         site.instances.silent = True
-        with pytest.raises(UnavailableError, match="its instance plugin does not answer"):
+        with pytest.raises(UnavailableError, match="its instance plugin is unreachable"):
             await site.groups.destroy("g")
         site.instances.silent = False
 

@@ -14,8 +14,12 @@ R, A = Reason, ActionKind
 @pytest.mark.parametrize(
     ("kind", "action", "sentence"),
     [
-        (Kind.GROUP, Action(A.CREATE, R.MISSING), "create a machine: missing"),
-        (Kind.GROUP, Action(A.CREATE, R.MISSING, "10.20.0.10"), "create machine 10.20.0.10: missing"),
+        (Kind.GROUP, Action(A.CREATE, R.MISSING), "create a machine: the group is below its desired size"),
+        (
+            Kind.GROUP,
+            Action(A.CREATE, R.MISSING, "10.20.0.10"),
+            "create machine 10.20.0.10: required by the spec, but missing",
+        ),
         (Kind.GROUP, Action(A.CREATE, R.OUTDATED), "create a machine: the spec has changed"),
         (Kind.GROUP, Action(A.START, R.STOPPED, None, "m1"), "start machine m1: not running"),
         (
@@ -54,12 +58,13 @@ R, A = Reason, ActionKind
         (
             Kind.WORKLOAD,
             Action(A.CREATE, R.MISSING, "3", source="box", fingerprint="f1"),
-            "create container 3 on box: missing (from the previous template: no new replica is available yet)",
+            "create container 3 on box: required by the spec, but missing "
+            "(from the previous template: no new replica is available yet)",
         ),
         (
             Kind.WORKLOAD,
             Action(A.CREATE, R.MISSING, "3", source="box"),
-            "create container 3 on box: missing",
+            "create container 3 on box: required by the spec, but missing",
         ),
         (
             Kind.WORKLOAD,

@@ -101,7 +101,7 @@ async def test_a_cloud_that_goes_by_names_is_asked_for_no_choices(cloud: Cloud, 
 
 async def test_a_call_that_hangs_is_given_up(clock: HandClock) -> None:
     cloud = Cloud(hung=threading.Event())
-    with pytest.raises(UnavailableError, match=r"no answer within 0\.1 s"):
+    with pytest.raises(UnavailableError, match=r"no response within 0\.1 s"):
         await another(cloud, clock).describe({})
     assert cloud.hung is not None
     cloud.hung.set()

@@ -317,7 +317,7 @@ async def test_a_machine_whose_init_would_be_lost_is_refused_before_anything_run
 
 async def test_a_folder_that_can_not_be_made_is_named(fake: Bench) -> None:
     fake.folder.write_text("a file")
-    with pytest.raises(UnavailableError, match=f"could not create the folder {fake.folder}"):
+    with pytest.raises(UnavailableError, match=f"could not create the directory {fake.folder}"):
         await fake.plugin().provision(spec("one"))
 
 

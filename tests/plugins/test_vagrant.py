@@ -119,7 +119,7 @@ async def test_a_machine_whose_infrakit_died_while_it_came_up_is_told_and_can_be
     with capture_logs() as lines:
         assert list(await plugin.describe({})) == []
     assert [(line["event"], line["error"][:14]) for line in lines] == [
-        ("ignoring an invalid machine folder", "it has no tags")
+        ("ignoring an invalid machine directory", "it has no tags")
     ]
     assert list(vagrant.machines()) == [name]
     await plugin.destroy(name)
@@ -160,7 +160,7 @@ async def test_tags_that_can_not_be_read_are_told(plugin: VagrantInstances, fold
     (folder / "infrakit-1" / "tags").write_text("[]")
     with capture_logs() as lines:
         assert list(await plugin.describe({})) == []
-    assert [line["event"] for line in lines] == ["ignoring an invalid machine folder"]
+    assert [line["event"] for line in lines] == ["ignoring an invalid machine directory"]
 
 
 async def test_a_machine_whose_tags_can_not_be_read_can_be_removed(

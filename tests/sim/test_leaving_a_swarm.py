@@ -255,7 +255,7 @@ def test_workers_of_a_cluster_that_has_not_answered_yet_stay_there() -> None:
         async with sim.running():
             await sim.apply(managers("mb", "10.9.0.20"))
             await sim.until(lambda views: any(v.name == "mb" and v.converged for v in views), 60)
-            words = "that may be in cluster prod, which does not answer"
+            words = "that may be in cluster prod, which is unreachable"
             await refused(sim, "plan", words, on(workers(2), "mb"))
 
     run(main)

@@ -125,7 +125,7 @@ def test_hundreds_are_made_at_once_and_said_in_one_line(tmp_path: Path) -> None:
         await site.apply("instance-simulator", {"Size": 500}, ProvisionDelay="5s")
         await site.converged(within_s=10.0)
         made = [e.message for e in await site.core.events(0, 0.0) if e.reason == "Missing"]
-        assert made == ["500 × create a machine: missing"]
+        assert made == ["500 × create a machine: the group is below its desired size"]
 
     simulated(body, tmp_path)
 

@@ -193,7 +193,7 @@ BAD_WORKLOADS = [
         WORKLOAD % "Mounts:\n- data:/d:x\n- ./x:/y\n- {Type: tmpfs, Source: a, Target: /t}\n- {Type: bind, Target: t}"
         "\n- data:/t",
         [
-            "a.yaml:5: Mounts[0]: must look like /data, volume:/data or /folder:/data:ro",
+            "a.yaml:5: Mounts[0]: must look like /data, volume:/data or /directory:/data:ro",
             "a.yaml:6: Mounts[1].Source: must be the name of a volume (letters, digits, - _ .);"
             " bind mounts need an absolute path",
             "a.yaml:7: Mounts[2].Source: is not used with Type tmpfs; leave it out",

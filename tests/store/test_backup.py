@@ -75,9 +75,9 @@ async def test_an_earlier_backup_is_replaced_and_nothing_else_is(
     for target, error in ((tmp_path / "letter", "is not a backup"), (state / "skep.db", "is the store itself")):
         with pytest.raises(RefusedError, match=error):
             back_up(state, target)
-    with pytest.raises(RefusedError, match="is a folder"):
+    with pytest.raises(RefusedError, match="is a directory"):
         back_up(state, tmp_path)
-    with pytest.raises(NotFoundError, match="there is no folder"):
+    with pytest.raises(NotFoundError, match="there is no directory"):
         back_up(state, tmp_path / "none" / "b")
     assert (tmp_path / "letter").read_text() == "dear ann"
 

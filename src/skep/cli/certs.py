@@ -50,7 +50,7 @@ def server(
     """Create a server certificate for an engine or for skep.
 
     The certificate is valid for each --address, and for NAME if that is a host name or an IP address. The files are
-    written to the subfolder NAME. Pass --also-client for swarm-cluster-state-manager, which uses one certificate as
+    written to the subdirectory NAME. Pass --also-client for swarm-cluster-state-manager, which uses one certificate as
     both server and client.
 
     \b
@@ -65,7 +65,7 @@ def server(
 def client(name: str, role: str, folder: str | None, days: int, force: bool, form: str) -> None:
     """Create a client certificate.
 
-    The files are written to the subfolder NAME, which you can use as DOCKER_CERT_PATH. In skep, an admin has full
+    The files are written to the subdirectory NAME, which you can use as DOCKER_CERT_PATH. In skep, an admin has full
     access and a viewer has read-only access. Docker Engines ignore the role and give every client full access.
 
     \b

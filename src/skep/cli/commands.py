@@ -165,10 +165,10 @@ FILES = Parameter(
     metavar="PATH",
     many=True,
     required=True,
-    help="Spec file, folder, or - for stdin. May be repeated.",
+    help="Spec file, directory, or - for stdin. May be repeated.",
 )
 OPTIONAL_FILES = Parameter(
-    "names", "-f", "--file", metavar="PATH", many=True, help="Also validate this spec file, folder, or - for stdin."
+    "names", "-f", "--file", metavar="PATH", many=True, help="Also validate this spec file, directory, or - for stdin."
 )
 ADOPT = Parameter("adopt", "--adopt", switch=True, help="Take over existing containers, services or machines.")
 RESOLVE = Parameter(
@@ -207,7 +207,7 @@ TO = Parameter(
 )
 FILE = Parameter("file", metavar="FILE")
 FOLDER = Parameter(
-    "folder", "--dir", metavar="PATH", help="Certificate folder. [default: certs in the state directory]"
+    "folder", "--dir", metavar="PATH", help="Certificate directory. [default: certs in the state directory]"
 )
 FORCE = Parameter("force", "--force", switch=True, help="Overwrite existing files.")
 SURVIVOR = Parameter(

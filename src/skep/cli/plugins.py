@@ -50,7 +50,7 @@ class Plugin:
             if isinstance(cause, ConnectionRefusedError | FileNotFoundError):
                 self.state, self.detail = STALE, "no process is listening"
             elif isinstance(cause, TimeoutError):
-                self.detail = f"no answer within {ASK_S:g} s"
+                self.detail = f"no response within {ASK_S:g} s"
             else:
                 self.detail = getattr(cause, "strerror", None) or str(cause)
         self.pid = rpc.pid

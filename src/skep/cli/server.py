@@ -243,7 +243,7 @@ def systemd_unit(**flags: Flag) -> None:
 def _absolute(word: str, unit: str) -> str:
     """Make paths absolute: systemd uses another working directory and does not expand `~`."""
     before, _, path = ("", "", word) if unit == "path" else word.partition("=")
-    if not path or unit not in {"path", "NAME=FOLDER"}:
+    if not path or unit not in {"path", "NAME=DIRECTORY"}:
         return word
     whole = Path(path).expanduser().absolute()
     return f"{before}={whole}" if before else str(whole)

@@ -239,6 +239,11 @@ def conditions(view: View) -> Table:
     return Table(("CONDITION", "STATUS", "REASON", "SINCE", "MESSAGE"), rows)
 
 
+def _generation(view: View) -> str:
+    newest = view["generation"]
+    return f"{newest} (not reconciled yet)" if view["observedGeneration"] < newest else str(newest)
+
+
 def facts(view: View) -> list[str]:
     """The name-value lines at the top of `describe`."""
     state = state_of(view)
@@ -248,7 +253,7 @@ def facts(view: View) -> list[str]:
         ("Cluster", view["cluster"]),
         ("Image", view["image"]),
         ("Ready", f"{view['ready']} of {view['desired']} ({view['outdated']} outdated)"),
-        ("Generation", f"{view['generation']} (acted on {view['observedGeneration']})"),
+        ("Generation", _generation(view)),
         ("Observed", f"{age(view['observedAgeSeconds'])} ago" if view["observedAgeSeconds"] >= 0 else "not yet"),
         ("Endpoints", ", ".join(view["endpoints"])),
         ("State", state.word + (f": {state.detail}" if state.detail else "")),

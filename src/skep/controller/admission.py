@@ -248,7 +248,7 @@ def _undrained(before: PreviousSpec, present: ExistingMachines, homes: SwarmMove
     elif left and hosted:
         there = "in the Swarm of its Host"
     elif left and homes.unheard:
-        there = f"that may be in cluster {homes.unheard[0]}, which does not answer"
+        there = f"that may be in cluster {homes.unheard[0]}, which is unreachable"
     else:
         return []
     return [

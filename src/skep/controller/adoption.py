@@ -90,7 +90,7 @@ class Adopter:
 
     def _mismatch(self, found: Found, images: Mapping[str, str | None]) -> str:
         if found.stale or images[found.source] is None:
-            return "its engine does not answer"
+            return "its engine is unreachable"
         if found.source not in self.sources:
             return "its engine does not match Constraints"
         return mismatch(self.spec, found.container, images[found.source] or "")

@@ -133,7 +133,7 @@ class ClusterRegistry:
         if not good:
             self._last_good.pop(state.name, None)
             hint = f". If most of them are gone for good: skep recover {state.name}" if NO_LEADER in why else ""
-            raise NotReadyError(f"no manager of cluster {state.name} answers with a quorum{why}{hint}")
+            raise NotReadyError(f"no manager of cluster {state.name} responds with a quorum{why}{hint}")
         self._last_good[state.name] = (good, self._clock.monotonic_s())
         return self._engines.engine(good)
 
@@ -159,7 +159,7 @@ class ClusterRegistry:
                 task.cancel()
         silent = [endpoint for task, endpoint in asked.items() if not task.done()]
         self._patience_s[state.name] = min(2 * limit_s, PATIENCE_MAX_S) if silent and not good else PATIENCE_S
-        told = sorted(f"{names[e]} {t.result() if t.done() else 'does not answer'}" for t, e in asked.items())
+        told = sorted(f"{names[e]} {t.result() if t.done() else 'is unreachable'}" for t, e in asked.items())
         return good, f": {', '.join(told)}" if told else ""
 
     def doubt(self, name: str) -> None:
@@ -175,7 +175,7 @@ class ClusterRegistry:
         try:
             info = await self._engines.engine(endpoint).info()
         except SkepError:
-            return "does not answer"
+            return "is unreachable"
         if info.control and info.cluster_id == cluster_id:
             return ""
         return "is in another Swarm" if info.control else NO_LEADER if info.error else "is not a manager"
@@ -275,7 +275,7 @@ def _why_unknown(state: ClusterState) -> str:
     if state.bootstrap or not state.managers:
         return f"cluster {state.name} is not formed yet"
     return (
-        f"no manager of cluster {state.name} has answered with a quorum yet. "
+        f"no manager of cluster {state.name} has responded with a quorum yet. "
         f"If most of them are gone for good: skep recover {state.name}"
     )
 
@@ -289,7 +289,7 @@ def _state_of(sight: ClusterSnapshot) -> ClusterState:
     """Return the state of a static Swarm. Raises NotReadyError if it is not a Swarm or has not responded yet."""
     if sight.kind is ClusterKind.UNKNOWN:
         errors = "; ".join(e.error for e in sight.engines if e.error)
-        raise NotReadyError(f"no engine of cluster {sight.name} has answered yet{f': {errors}' if errors else ''}")
+        raise NotReadyError(f"no engine of cluster {sight.name} has responded yet{f': {errors}' if errors else ''}")
     if sight.kind is not ClusterKind.SWARM:
         raise NotReadyError(f"cluster {sight.name} is not a Swarm: {NO_SWARM[sight.kind]}")
     managers = [e for e in sight.engines if e.kind is ClusterKind.SWARM and e.answers]

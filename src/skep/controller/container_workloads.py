@@ -232,7 +232,7 @@ class ContainerBackend:
         patience_s: float | None,
     ) -> tuple[dict[str, T], str]:
         """Call the engines concurrently. Returns the successful responses and the last error."""
-        errors = [f"no engine of cluster {sight.name} answers"]
+        errors = [f"no engine of cluster {sight.name} is reachable"]
         answers: dict[str, T] = {}
 
         async def one(source: str) -> None:
@@ -240,7 +240,7 @@ class ContainerBackend:
                 async with asyncio.timeout(patience_s):
                     answers[source] = await ask(self._book.engine(sight.name, source))
             except (SkepError, TimeoutError) as error:
-                errors.append(str(error) or f"{source} does not answer")
+                errors.append(str(error) or f"{source} is unreachable")
 
         await asyncio.gather(*map(one, sources))
         return {source: answers[source] for source in sources if source in answers}, errors[-1]

@@ -262,7 +262,7 @@ class StaticClusters:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 info = await self._engines.engine(endpoint.state.endpoint).info()
         except TimeoutError:
-            self._failed(endpoint, f"{endpoint.state.endpoint}: no answer within {PROBE_TIMEOUT_S:.0f} s")
+            self._failed(endpoint, f"{endpoint.state.endpoint}: no response within {PROBE_TIMEOUT_S:.0f} s")
         except SkepError as error:
             self._failed(endpoint, str(error))
         else:
@@ -321,7 +321,7 @@ def _set_error(endpoint: _Endpoint, error: str) -> None:
     endpoint.state = replace(endpoint.state, error=error)
     if error not in endpoint.reasons and len(endpoint.reasons) < REASONS_MAX:
         endpoint.reasons.add(error)
-        log.warning("an engine does not answer", engine=endpoint.state.source, reason=error)
+        log.warning("an engine is unreachable", engine=endpoint.state.source, reason=error)
 
 
 def _remember(known: dict[str, None], container: str) -> None:
@@ -396,4 +396,4 @@ def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:
 def _in_words(state: EngineState) -> str:
     if not state.answers and not state.error:
         return f"{state.source} is being probed"
-    return f"{state.source} {'answers' if state.answers else 'is lost' if state.lost else 'is silent'}"
+    return f"{state.source} {'is reachable' if state.answers else 'is lost' if state.lost else 'is unreachable'}"

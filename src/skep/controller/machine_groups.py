@@ -379,7 +379,7 @@ def _if_silent(health: MemberHealth) -> MemberHealth:
     """Downgrade the health of an unreachable machine. Its Swarm reports it as healthy for another 15 s."""
     if health.health is not Health.HEALTHY:
         return health
-    return replace(health, health=Health.UNKNOWN, detail="its engine does not answer")
+    return replace(health, health=Health.UNKNOWN, detail="its engine is unreachable")
 
 
 class GroupActuator:
@@ -426,7 +426,7 @@ class GroupActuator:
             stop.cancel()
         self._clusters.doubt(group.place.cluster)
         self._seen = {d.id: d for d in stop.result()}
-        health = MemberHealth(Health.UNKNOWN, detail="the Swarm's managers or machines have not answered yet")
+        health = MemberHealth(Health.UNKNOWN, detail="the Swarm's managers or machines have not responded yet")
         source = group.spec.instance.plugin
         members = (machine_identity.member(d, health, (), source, self._made_of(d)) for d in self._seen.values())
         return Observed(tuple(members), frozenset({HEALTH}))

@@ -38,7 +38,7 @@ class Asked:
 
     def told(self) -> str:
         if self.info is None:
-            return f"{self.name} does not answer"
+            return f"{self.name} is unreachable"
         return f"{self.name} is locked" if self.info.swarm_state == "locked" else f"{self.name} is not a manager"
 
 
@@ -74,7 +74,7 @@ class Recovery:
             async with asyncio.timeout(ANSWER_S):
                 info = await self._engines.engine(manager.endpoint).info()
         except (TimeoutError, SkepError) as error:
-            log.info("a manager does not answer", manager=manager.name, reason=str(error))
+            log.info("a manager is unreachable", manager=manager.name, reason=str(error))
         return Asked(manager.name, manager.endpoint, info)
 
     async def recover_from(self, cluster: str, survivor: Survivor) -> None:

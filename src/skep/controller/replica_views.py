@@ -172,7 +172,7 @@ class _ContainerRows:
         """Return the container's current error, or else the last exit in its slot."""
         silent_s = self.silent_s.get(member.source)
         if member.life is Life.UNKNOWN and silent_s is not None:
-            return f"its engine has not answered for {lasting(silent_s)}"
+            return f"its engine has been unreachable for {lasting(silent_s)}"
         if member.life is Life.DEAD and not member.completed:
             return member.detail
         return ended.message if ended else ""

@@ -310,7 +310,7 @@ async def _manager_view(manager: ClusterManager, engines: Engines) -> EngineView
         async with asyncio.timeout(ANSWER_S):
             info = await engines.engine(endpoint).info()
     except TimeoutError:
-        return EngineView(name, endpoint, kind, "silent", error=f"no answer within {ANSWER_S:.0f} s")
+        return EngineView(name, endpoint, kind, "silent", error=f"no response within {ANSWER_S:.0f} s")
     except SkepError as error:
         return EngineView(name, endpoint, kind, "silent", error=str(error))
     return EngineView(

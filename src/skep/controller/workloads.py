@@ -170,7 +170,7 @@ def _waiting_for_predecessor(document: SpecDocument, record: Record, seen: Obser
 
 def _silence(sight: ClusterSnapshot) -> str:
     errors = "; ".join(e.error for e in sight.engines if e.error)
-    return f"no engine of cluster {sight.name} has answered yet" + (f": {errors}" if errors else "")
+    return f"no engine of cluster {sight.name} has responded yet" + (f": {errors}" if errors else "")
 
 
 def _was_left(sight: ClusterSnapshot) -> bool:

@@ -418,7 +418,7 @@ class Connection:
         except IdleTimeoutError as error:
             raise self._unavailable(what, error, str(error)) from error
         except TimeoutError as error:
-            raise self._unavailable(what, error, "no answer in time") from error
+            raise self._unavailable(what, error, "no response in time") from error
         except (aiohttp.ClientConnectionError, TooLongError) as error:
             raise self._unavailable(what, error, str(error)) from error
         except (aiohttp.ClientError, OSError, ValueError, RecursionError) as error:

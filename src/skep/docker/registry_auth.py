@@ -151,7 +151,9 @@ async def _run_helper(helper: str, registry: str) -> dict[str, str]:
         async with asyncio.timeout(HELPER_TIMEOUT_S):
             out, _ = await process.communicate(registry.encode())
     except TimeoutError as error:
-        raise _HelperError(f"docker's credential helper {program} gave no answer in {HELPER_TIMEOUT_S:g} s") from error
+        raise _HelperError(
+            f"docker's credential helper {program} did not respond within {HELPER_TIMEOUT_S:g} s"
+        ) from error
     finally:
         if process.returncode is None:
             with contextlib.suppress(ProcessLookupError):

@@ -152,7 +152,7 @@ SCHEME = "exec://"
 COMMAND = ("docker", "system", "dial-stdio")
 CHUNK = 64 * 1024
 
-_OUTER_UNREACHABLE = "the container's host engine does not answer"
+_OUTER_UNREACHABLE = "the container's host engine is unreachable"
 
 
 def split_exec_endpoint(endpoint: str) -> tuple[str, str]:
@@ -254,7 +254,7 @@ class ExecConnector(TunnelConnector):
                 raise UnreachableError(f"{_OUTER_UNREACHABLE}: {error.__context__ or error.message}") from error
             raise UnreachableError(f"cannot exec into the container: {error.message}") from error
         except TimeoutError as error:
-            raise UnreachableError(f"{_OUTER_UNREACHABLE} in time") from error
+            raise UnreachableError(f"{_OUTER_UNREACHABLE}: no response in time") from error
         except UnreachableError:
             raise
         except (aiohttp.ClientError, OSError) as error:
@@ -329,7 +329,9 @@ class SshConnector(TunnelConnector):
         self._command = (*command, *ssh_arguments(target))
 
     def not_http_message(self, printed: str) -> str:
-        return f"the remote shell printed {printed!r} before docker responded: keep non-interactive logins silent"
+        return (
+            f"the remote shell printed {printed!r} before docker responded: non-interactive logins must print nothing"
+        )
 
     async def open_tunnel(self, theirs: socket.socket) -> _SshTunnel:
         """Starts ssh in a new session, so that Ctrl-C in the terminal reaches only skep."""

@@ -362,7 +362,7 @@ class _DestroyWatch:
         if not silent and not standing.trouble:
             self.well_s = now_s
         elif now_s - self.well_s >= UNREACHABLE_TIMEOUT_S:
-            why = standing.trouble or "its instance plugin does not answer"
+            why = standing.trouble or "its instance plugin is unreachable"
             raise UnavailableError(f"Group '{self.group}' cannot be destroyed yet and will be retried: {why}")
         if seen is not None and seen.desired.generation >= self.generation:
             _refuse_if_stuck(self.group, standing, [m.id for m in seen.observed.members])

@@ -201,7 +201,7 @@ class Manager:
             async with asyncio.timeout(STATUS_TIMEOUT_S):
                 status = await self._leadership.status()
         except TimeoutError as error:
-            self._set_leading(False, why := f"no answer within {STATUS_TIMEOUT_S:.0f} s")
+            self._set_leading(False, why := f"no response within {STATUS_TIMEOUT_S:.0f} s")
             raise UnavailableError(why) from error
         except Exception as error:
             self._set_leading(False, str(error))

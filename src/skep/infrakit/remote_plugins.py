@@ -271,4 +271,4 @@ class PluginFolder:
         if path not in self._warned:
             self._warned.add(path)
             reason = "expected tcp://HOST:PORT" if path.endswith(LISTEN) else "not a socket"
-            log.warning("ignoring a file in the plugin folder", file=path, reason=reason)
+            log.warning("ignoring a file in the plugin directory", file=path, reason=reason)

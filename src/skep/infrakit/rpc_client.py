@@ -132,7 +132,7 @@ class RpcClient:
             async with asyncio.timeout(seconds), self._post(address, body) as response:
                 return await _read(response, LIST_BYTES_MAX if method in LISTS else ANSWER_BYTES_MAX)
         except TimeoutError as error:
-            raise self._unavailable(method, address, f"no answer within {seconds:g} s") from error
+            raise self._unavailable(method, address, f"no response within {seconds:g} s") from error
         except (aiohttp.ClientConnectorError, OSError) as error:
             raise self._unavailable(method, address, _reason(error)) from error
         except (aiohttp.ClientError, ValueError) as error:

@@ -76,9 +76,9 @@ def _mounts(mounts: Sequence[Mount]) -> Iterator[Fault]:
         target = posixpath.normpath(f"/{mount.target.lstrip('/')}")
         path = f"Mounts[{index}].Target"
         if target == "/":
-            yield Fault("cannot be the root folder /", path)
+            yield Fault("cannot be the root directory /", path)
         elif (other := first.setdefault(target, index)) != index and mounts[other].target != mount.target:
-            yield Fault(f"is the same folder as Mounts[{other}].Target", path)
+            yield Fault(f"is the same directory as Mounts[{other}].Target", path)
 
 
 def _too_long(spec: WorkloadSpec) -> Iterator[Fault]:

@@ -29,7 +29,7 @@ CONTAINER_ID_SHOWN = 12
 """As `docker ps` shows it."""
 
 _WHY = {
-    Reason.MISSING: "missing",
+    Reason.MISSING: "required by the spec, but missing",
     Reason.DEAD: "gone, or cannot be started",
     Reason.STOPPED: "not running",
     Reason.SURPLUS: "more than the desired count",
@@ -50,6 +50,9 @@ FROM_PREVIOUS = "from the previous template: no new replica is available yet"
 
 UNSEEN = "no service found"
 """Shown in place of the replica counts, which only the service provides."""
+
+_TOO_FEW = "the group is below its desired size"
+"""Reason.MISSING for a machine without a logical ID."""
 
 _ADOPTED = "already exists"
 
@@ -114,7 +117,7 @@ def explain(plan: Plan) -> tuple[str, ...]:
 
 
 def explain_action(kind: Kind, action: Action) -> str:
-    """Describe an action: `create machine 10.20.0.10: missing`."""
+    """Describe an action: `create machine 10.20.0.10: the spec has changed`."""
     subject = _subject(kind, action)
     what = f" ({', '.join(action.detail)})" if action.detail else ""
     return f"{_ACTION_VERBS[action.kind]} {subject}: {_why(kind, action)}{what}"
@@ -131,7 +134,9 @@ def _why(kind: Kind, action: Action) -> str:
         return _RENEWED
     if kind is Kind.WORKLOAD and action.source and action.reason is Reason.DEAD:
         return _ENDED
-    return f"{_WHY[action.reason]} ({FROM_PREVIOUS})" if action.fingerprint else _WHY[action.reason]
+    is_too_few = kind is Kind.GROUP and action.reason is Reason.MISSING and not action.slot
+    why = _TOO_FEW if is_too_few else _WHY[action.reason]
+    return f"{why} ({FROM_PREVIOUS})" if action.fingerprint else why
 
 
 def explain_note(note: Note, name: str = "") -> str:

@@ -99,8 +99,8 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "SKEP_CLUSTER_TLS",
         str,
         "",
-        "NAME=FOLDER",
-        "Folder with ca.pem, cert.pem and key.pem for a cluster. Enables TLS for its tcp:// endpoints.",
+        "NAME=DIRECTORY",
+        "Directory with ca.pem, cert.pem and key.pem for a cluster. Enables TLS for its tcp:// endpoints.",
         shown="none",
         repeated=True,
         in_file="[clusters.NAME]",
@@ -141,7 +141,7 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "",
         "image",
         "Image for the machines of the docker plugin.",
-        shown="pulled if a registry answers, else built from this host's engine",
+        shown="pulled if a registry is reachable, else built from this host's engine",
     ),
     _setting(
         "pull_timeout_s",
@@ -306,7 +306,7 @@ default. An empty variable counts as unset.
 
 The settings file is `STATE/skep.toml`, where STATE is the state directory. `--config` selects another file. Its keys
 are the names in [the table below](#all-settings), for example `resync_s = 60`. `state_dir` and `config` cannot be set
-in the file. Relative paths of TLS files start at the file's folder.
+in the file. Relative paths of TLS files start at the file's directory.
 
 If any setting is unknown or invalid, the server reports all errors and does not start. `skep config check` validates
 the settings without starting a server.
@@ -317,7 +317,7 @@ A cluster is one or more Docker Engines, or the managers of one Swarm. skep dete
 
     [clusters.prod]
     endpoints = ["tcp://10.0.0.1:2376", "tcp://10.0.0.2:2376"]
-    cert_path = "certs"        # a folder with ca.pem, cert.pem and key.pem; or name each file:
+    cert_path = "certs"        # a directory with ca.pem, cert.pem and key.pem; or name each file:
     # tlscacert = "ca.pem"     # CA that signed the engines' certificates
     # tlscert = "cert.pem"     # skep's client certificate
     # tlskey = "key.pem"

@@ -75,7 +75,7 @@ def read_clusters(sources: ClusterSources) -> Clusters:
     tables = _tables(sources.table, faults)
     named = _endpoints_of_tables(tables, faults) | _values_by_name(sources.clusters, "NAME=URL[,URL…]", faults)
     endpoints = {name: read for name, one in named.items() if (read := _checked(name, one, faults)) is not None}
-    folders = _values_by_name(sources.tls, "NAME=FOLDER", faults)
+    folders = _values_by_name(sources.tls, "NAME=DIRECTORY", faults)
     files = _files_of_tables(tables, faults) | {
         name: _Read(_in_folder(Path(one.value).expanduser().absolute(), one.given, faults), one.given)
         for name, one in folders.items()

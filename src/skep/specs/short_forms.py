@@ -133,13 +133,13 @@ def port(given: Json) -> object:
 
 
 def mount(given: Json) -> object:
-    """`/data`, `volume:/data`, `/folder:/data:ro`."""
+    """`/data`, `volume:/data`, `/directory:/data:ro`."""
     if not isinstance(given, str):
         return given
     parts = given.split(":")
     flags = parts.pop() if len(parts) == 3 else "rw"
     if len(parts) > 2 or flags not in _MOUNT_FLAGS or not all(parts):
-        raise ValueError("must look like /data, volume:/data or /folder:/data:ro")
+        raise ValueError("must look like /data, volume:/data or /directory:/data:ro")
     source = parts[0] if len(parts) == 2 else ""
     return {"Source": source, "Target": parts[-1], "ReadOnly": _MOUNT_FLAGS[flags]}
 

@@ -88,9 +88,9 @@ def restore(source: Path, folder: Path, *, force: bool = False) -> Copied:
 
 def _check_target(target: Path, store: Path) -> None:
     if target.is_dir():
-        raise RefusedError(f"{target} is a folder: name a file")
+        raise RefusedError(f"{target} is a directory: name a file")
     if not target.parent.is_dir():
-        raise NotFoundError(f"there is no folder {target.parent}")
+        raise NotFoundError(f"there is no directory {target.parent}")
     if not target.exists():
         return
     if target.samefile(store):

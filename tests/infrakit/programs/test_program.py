@@ -135,7 +135,7 @@ def test_a_user_without_a_home_is_told_what_to_set(line: str, instead: str) -> N
     with tempfile.TemporaryDirectory(dir="/tmp") as place:
         ended = _without_a_home(line, place, {})
         assert (ended.returncode, ended.stdout, [*Path(place).iterdir()]) == (1, "", [])
-    assert f"user {NOBODY} has no home folder: set HOME or {instead}" in ended.stderr
+    assert f"user {NOBODY} has no home directory: set HOME or {instead}" in ended.stderr
     assert "Traceback" not in ended.stderr
 
 

@@ -206,7 +206,7 @@ def instance_destroy(call: Call) -> None:
 
 
 def plugin_ls(call: Call) -> None:
-    """List the plugins in the folder without contacting them."""
+    """List the plugins in the directory without contacting them."""
     found = list_plugins(call.log)
     if call.flags["json"]:
         rows = [f'{{"Name":{string(one.name)},"Listen":{string(one.address)}}}' for one in found]

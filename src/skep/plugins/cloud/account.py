@@ -168,7 +168,7 @@ class Account:
             except SkepError:
                 raise
             except TimeoutError as error:
-                text = f"could not {what} on {self.provider}: no answer within {self._timeout_s:g} s"
+                text = f"could not {what} on {self.provider}: no response within {self._timeout_s:g} s"
                 raise UnavailableError(text) from error
             except Exception as error:  # libcloud's drivers raise arbitrary exceptions
                 if not (left and _is_throttled(error)):

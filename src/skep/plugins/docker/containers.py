@@ -309,7 +309,7 @@ class EngineEndpoints:
 
 
 def _restore_folder(folder: Folder, info: EngineInfo) -> None:
-    """Recreate the folder for the next start, and restore the lost Swarm tags from the machine's engine."""
+    """Recreate the directory for the next start, and restore the lost Swarm tags from the machine's engine."""
     folder.path.mkdir(mode=0o700, parents=True, exist_ok=True)
     told = {ASSOCIATION: info.labels.get(ASSOCIATION, ""), CLUSTER_TAG: info.cluster_id}
     known = folder.tags()
@@ -436,7 +436,7 @@ class Containers:
                 await self._check_alive(name)
                 look_s = now_s + ALIVE_POLL_S
             await self._clock.sleep(POLL_S)
-        raise UnavailableError(f"the engine of machine {name} did not answer within {BOOT_TIMEOUT_S:g} s of its start")
+        raise UnavailableError(f"the engine of machine {name} did not respond within {BOOT_TIMEOUT_S:g} s of its start")
 
     async def _check_alive(self, name: str) -> None:
         container = await self.find(name)

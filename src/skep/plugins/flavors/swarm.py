@@ -170,7 +170,7 @@ class SwarmFlavor:
         except TimeoutError as error:
             self._timeouts_s[name] = min(2 * timeout_s, LIST_TIMEOUT_MAX_S)
             raise UnavailableError(
-                f"the managers of {name or 'the Swarm'} did not answer within {limit_s:g} s"
+                f"the managers of {name or 'the Swarm'} did not respond within {limit_s:g} s"
             ) from error
         except NotReadyError as error:
             if (await clusters.state(name)).id:

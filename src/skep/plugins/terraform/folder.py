@@ -152,13 +152,13 @@ class TerraformFolder:
         """Raise RefusedError if another user has added, or could add, files that Terraform would run."""
         if why := writable_by_others(self.path):
             raise RefusedError(
-                f"{why}, and Terraform would run what they put into {self.path}: choose a folder of your own with "
+                f"{why}, and Terraform would run what they put into {self.path}: choose a directory of your own with "
                 "--dir, or remove their write permission with chmod go-w"
             )
         if strange := names_of_others(entry for entry in os.scandir(self.path) if _READ.fullmatch(entry.name)):
             raise RefusedError(
                 f"{self.path} holds files of another user, which Terraform would run: {', '.join(strange)}; "
-                "choose a folder of your own with --dir"
+                "choose a directory of your own with --dir"
             )
 
     @asynccontextmanager
@@ -222,7 +222,7 @@ class TerraformFolder:
             for entry in entries:
                 _remove(Path(entry.path))
         shutil.rmtree(before / self._own.name, ignore_errors=True)
-        log.info("moved Terraform's files to a folder of their own", before=str(before), now=str(self.path))
+        log.info("moved Terraform's files to a directory of their own", before=str(before), now=str(self.path))
 
     def _clear(self) -> None:
         """Remove leftover plans, which contain Init scripts."""
@@ -243,7 +243,7 @@ class TerraformFolder:
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         except OSError as error:
-            raise UnavailableError(f"could not create the folder {folder}: {error.strerror}") from error
+            raise UnavailableError(f"could not create the directory {folder}: {error.strerror}") from error
 
 
 def writable_by_others(folder: Path) -> str:

@@ -177,7 +177,7 @@ class VagrantInstances:
         try:
             return self._folders.find(name)
         except ValueError as error:
-            log.warning("ignoring an invalid machine folder", folder=str(self._folders.path(name)), error=str(error))
+            log.warning("ignoring an invalid machine directory", folder=str(self._folders.path(name)), error=str(error))
         return None
 
     def _description(self, folder: Folder) -> InstanceDescription:
