@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from skep.controller.repository import Author, SpecCatalog, find_document
+from skep.controller.repository import Author, SpecCatalog
 from skep.model.errors import NotFoundError
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.specs.canonical import to_json
@@ -103,18 +103,12 @@ async def test_a_listing_is_the_same_object_until_a_spec_is_written() -> None:
     assert [d.key for d in await specs.list()] == [WORKERS]
 
 
-async def test_a_document_is_found_in_a_listing_by_its_key() -> None:
+async def test_a_group_is_reconciled_with_all_specs_and_a_workload_with_those_of_groups() -> None:
     specs = catalog()
-    keys = [Key(kind, name) for kind in Kind for name in ("a", "a-b", "a.b", "b", "é")]
-    for key in reversed(keys):
-        await specs.write(key, web(1), ANN, uid="u")
-    world = await specs.list()
-    for key in keys:
-        document = find_document(world, key)
-        assert document is not None
-        assert document.key == key
-    assert [find_document(world, Key(Kind.GROUP, name)) for name in ("", "0", "a-", "c", "~")] == [None] * 5
-    assert find_document((), WEB) is None
+    group, workload = [await specs.write(key, web(1), ANN, uid="u") for key in (WORKERS, WEB)]
+    assert await specs.for_reconcile(WORKERS) == (group, (group, workload))
+    assert await specs.for_reconcile(WEB) == (workload, (group,))
+    assert [(await specs.for_reconcile(Key(kind, "missing")))[0] for kind in Kind] == [None, None]
 
 
 class Yielding(MemoryStore):

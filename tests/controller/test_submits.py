@@ -84,3 +84,32 @@ def test_who_submits_waits_for_the_spec_alone_to_be_on_the_disk() -> None:
                 assert sim.clock.monotonic_s() - asked_s < 1
 
     run(main)
+
+
+class RecordsListings(MemoryStore):
+    """Remembers the keys that listings have returned."""
+
+    def __init__(self):
+        super().__init__()
+        self.listed = set()
+
+    async def list(self, prefix):
+        found = await super().list(prefix)
+        self.listed |= {document.key for document in found}
+        return found
+
+
+def test_a_submit_to_plain_engines_and_its_reconciles_list_no_other_workload() -> None:
+    async def main() -> None:
+        sim = farm(1, 1)
+        sim.store = RecordsListings()
+        async with sim.running() as core:
+            await core.apply([_file(1)], "ann")
+            await sim.clock.sleep(5)
+            sim.store.listed.clear()
+            await core.apply([SourceFile("submit", '{"Name": "other", "Image": "web:1", "Count": 1}')], "ann")
+            await sim.clock.sleep(5)
+            assert sim.world.kernel.acts["create container"] == 2
+            assert "spec/workload/web" not in sim.store.listed
+
+    run(main)

@@ -483,7 +483,9 @@ class ConflictCheck:
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
         """Raise RefusedError with one line for each conflict."""
-        stored = [document for document in await self._catalog.list() if not document.removed]
+        stored = await self._stored(Kind.GROUP)
+        if any(map(self._may_be_swarm, self._clusters(specs, stored).values())):
+            stored += await self._stored(Kind.WORKLOAD)
         workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
         groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
         conflicts = [
@@ -494,6 +496,14 @@ class ConflictCheck:
         ]
         if conflicts:
             raise RefusedError("\n".join(conflicts))
+
+    async def _stored(self, kind: Kind) -> list[SpecDocument]:
+        return [document for document in await self._catalog.list(kind) if not document.removed]
+
+    def _may_be_swarm(self, cluster: str) -> bool:
+        """Workloads conflict only on a Swarm, so other applies need not read thousands of them."""
+        is_static = self._static.has(cluster)
+        return not is_static or self._static.known(cluster).kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC)
 
     def _of_groups(self, specs: Sequence[GroupSpec], stored: Sequence[SpecDocument]) -> Iterator[str]:
         if not specs:
@@ -516,7 +526,7 @@ class ConflictCheck:
         after = before | {spec.id: spec.allocation for spec in specs}
         # These groups give up every address that their specs do not name.
         yielding = {id for id, allocation in after.items() if allocation.logical_ids or not allocation.count}
-        yielding |= {d.key.name for d in await self._catalog.list() if d.key.kind == "group" and d.removed}
+        yielding |= {d.key.name for d in await self._catalog.list(Kind.GROUP) if d.removed}
         conflicts = []
         for spec in specs:
             known = set(before[spec.id].logical_ids if spec.id in before else ())

@@ -49,7 +49,10 @@ class Backend(Protocol):
     """Translates the specs of one kind into desired state and actuators."""
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
-        """Resolve a spec. `world` holds all specs, including this one. A missing dependency is a hold, not an error."""
+        """Resolve a spec. A missing dependency is a hold, not an error.
+
+        `world` holds the specs of all groups. For a group, it also holds those of all workloads.
+        """
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         """Drop the state kept for an object whose deletion is complete. Idempotent."""

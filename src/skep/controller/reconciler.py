@@ -23,7 +23,7 @@ from skep.controller import ledger as ledgers
 from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
-from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, find_document
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError
 from skep.model.plan import ActionKind, Note, NoteKind, Plan, Reason
@@ -302,8 +302,7 @@ class Reconciler:
 
     async def _reconcile(self, key: Key) -> ReconcileResult:
         """Resolve and observe. Then plan, unless the key is idle, fully deleted, or its rollout has just failed."""
-        world = await self._catalog.list()
-        document = find_document(world, key)
+        document, world = await self._catalog.for_reconcile(key)
         if document is None:
             return await self._clean_up_freed(key)
         resolved = await self._backend.resolve(document, await self._records.read(key), world)

@@ -5,7 +5,6 @@ are written with compare-and-set, records only under the leader's term.
 """
 
 import asyncio
-from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
@@ -67,15 +66,6 @@ class Author:
     why: str = ""
 
 
-def find_document(world: Sequence[SpecDocument], key: Key) -> SpecDocument | None:
-    """Find `key` in a sorted list of documents. Raises RefusedError if its spec is unreadable."""
-    place = bisect_left(world, str(key), key=lambda document: str(document.key))
-    document = world[place] if place < len(world) and world[place].key == key else None
-    if document is not None and document.fault:
-        raise RefusedError(document.fault)
-    return document
-
-
 class SpecCatalog:
     """The stored specs. Each keeps `history` revisions of its template (W48)."""
 
@@ -110,6 +100,17 @@ class SpecCatalog:
         if known is None or known[0] is not listed:
             known = self._listings[prefix] = (listed, tuple(map(self._document, listed)))
         return known[1]
+
+    async def for_reconcile(self, key: Key) -> tuple[SpecDocument | None, tuple[SpecDocument, ...]]:
+        """Return the key's spec and the specs that it can depend on. Raises RefusedError if its own is unreadable.
+
+        A workload depends only on groups, so its reconcile costs the same however many workloads exist.
+        """
+        world = await self.list(Kind.GROUP if key.kind is Kind.WORKLOAD else None)
+        document = await self.get(key) if key.kind is Kind.WORKLOAD else next((d for d in world if d.key == key), None)
+        if document is not None and document.fault:
+            raise RefusedError(document.fault)
+        return document, world
 
     def _document(self, stored: Versioned) -> SpecDocument:
         """Decoded once for each version."""
