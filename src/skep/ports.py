@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
 from skep.model.engine import (
+    Compute,
     Container,
     ContainerOrigin,
     EngineEvent,
@@ -195,6 +196,14 @@ class InspectsContainers(Protocol):
 
     async def rename_container(self, container: str, name: str) -> None:
         """Rename without a restart. ConflictError if the name is taken."""
+
+
+@runtime_checkable
+class MeasuresContainers(Protocol):
+    """Engines that can report the CPU and memory that a container uses."""
+
+    async def container_use(self, container: str) -> Compute:
+        """Measure for a second or two. A stopped container uses nothing. NotFoundError if it does not exist."""
 
 
 class Engines(Protocol):

@@ -358,6 +358,7 @@ def _described(state: EngineState, info: EngineInfo) -> EngineState:
         architecture=info.architecture,
         labels=tuple(sorted(info.labels.items())),
         nodes=info.nodes,
+        capacity=info.capacity,
         node_id=info.node_id,
     )
 

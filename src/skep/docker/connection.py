@@ -306,12 +306,19 @@ class Connection:
         return await credentials(self._access.docker_config, image)
 
     async def read(
-        self, what: str, path: str, type_: type[T], query: Query = NO_QUERY, *, registry_auth: str = ""
+        self,
+        what: str,
+        path: str,
+        type_: type[T],
+        query: Query = NO_QUERY,
+        *,
+        registry_auth: str = "",
+        lane: Lane = Lane.READ,
     ) -> T:
         """GET, parsed as `type_`."""
         bytes_max = LIST_BYTES_MAX if get_origin(type_) is list else OBJECT_BYTES_MAX
         request = Request(what, "GET", path, query, registry_auth=registry_auth, bytes_max=bytes_max)
-        return self._parsed(what, await self._call(request, self._read_timeout_s, Lane.READ), type_)
+        return self._parsed(what, await self._call(request, self._read_timeout_s, lane), type_)
 
     async def raw(self, what: str, path: str, query: Query = NO_QUERY, bytes_max: int = ACT_BYTES_MAX) -> bytes:
         """GET, unparsed."""

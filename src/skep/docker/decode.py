@@ -11,6 +11,7 @@ import msgspec
 from msgspec import Raw, Struct, field, json
 
 from skep.model.engine import (
+    Compute,
     Container,
     EngineEvent,
     EngineInfo,
@@ -149,6 +150,8 @@ class InfoAnswer(Struct, rename="pascal"):
     system_status: list[list[str]] | None = None
     id: str = field(name="ID", default="")
     os_type: str = field(name="OSType", default="linux")
+    cpus: int = field(name="NCPU", default=0)
+    mem_total: int = 0
 
 
 def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
@@ -177,6 +180,7 @@ def read_info(answer: InfoAnswer, api_version: str) -> EngineInfo:
         classic=answer.server_version.startswith("swarm/"),
         managers=len(swarm.remote_managers or ()),
         nodes=read_nodes(answer.system_status or []),
+        capacity=Compute(answer.cpus * 10**9, answer.mem_total),
     )
 
 
@@ -423,6 +427,38 @@ def read_container(answer: ContainerAnswer) -> Container:
     )
 
 
+class _CpuUsage(Struct):
+    total_usage: int = 0
+
+
+class _CpuStats(Struct):
+    cpu_usage: _CpuUsage = field(default_factory=_CpuUsage)
+
+
+class _MemoryStats(Struct):
+    usage: int = 0
+    stats: dict[str, int] | None = None
+
+
+class StatsAnswer(Struct):
+    """GET /containers/ID/stats: two samples, taken about a second apart."""
+
+    read: str = ""
+    preread: str = ""
+    cpu_stats: _CpuStats = field(default_factory=_CpuStats)
+    precpu_stats: _CpuStats = field(default_factory=_CpuStats)
+    memory_stats: _MemoryStats = field(default_factory=_MemoryStats)
+
+
+def read_use(answer: StatsAnswer) -> Compute:
+    """A container's use. Like `docker stats`, this excludes the inactive file cache of cgroup v1 and v2."""
+    elapsed_s = unix_s(answer.read) - unix_s(answer.preread)
+    busy_ns = max(0, answer.cpu_stats.cpu_usage.total_usage - answer.precpu_stats.cpu_usage.total_usage)
+    details = answer.memory_stats.stats or {}
+    cache = details.get("total_inactive_file", details.get("inactive_file", 0))
+    return Compute(round(busy_ns / elapsed_s) if elapsed_s > 0 else 0, max(0, answer.memory_stats.usage - cache))
+
+
 class _HealthAnswer(Struct, rename="pascal"):
     status: str = ""
 
@@ -568,7 +604,16 @@ class _Platform(Struct, rename="pascal"):
     os: str = field(name="OS", default="")
 
 
+class _Compute(Struct, frozen=True):
+    nano_cpus: int = field(name="NanoCPUs", default=0)
+    memory_bytes: int = field(name="MemoryBytes", default=0)
+
+    def read(self) -> Compute:
+        return Compute(self.nano_cpus, self.memory_bytes)
+
+
 class _NodeDescription(Struct, rename="pascal"):
+    resources: _Compute = field(default_factory=_Compute)
     hostname: str = ""
     platform: _Platform = field(default_factory=_Platform)
     engine: _EngineDescription | None = None
@@ -619,6 +664,7 @@ def read_node(answer: NodeAnswer) -> Node:
         created_s=unix_s(answer.created_at),
         os_type=answer.description.platform.os,
         architecture=answer.description.platform.architecture,
+        capacity=answer.description.resources.read(),
     )
 
 
@@ -721,7 +767,25 @@ def read_task(answer: TaskAnswer) -> Task:
         created_s=unix_s(answer.created_at) if answer.created_at else 0.0,
         template=_hash_of_text(bytes(answer.spec)),
         placement=_hash_of_text(bytes(answer.spec), _PLACED),
+        reserved=_reserved(bytes(answer.spec)),
     )
+
+
+class _TaskResources(Struct, rename="pascal"):
+    reservations: _Compute | None = None
+
+
+class _TaskSpec(Struct, rename="pascal"):
+    resources: _TaskResources | None = None
+
+
+@lru_cache(maxsize=1024)
+def _reserved(spec: bytes) -> Compute:
+    try:
+        resources = json.decode(spec, type=_TaskSpec).resources
+    except msgspec.DecodeError:
+        return Compute()
+    return resources.reservations.read() if resources and resources.reservations else Compute()
 
 
 _HASHED = ("ContainerSpec", "Resources", "Networks", "RestartPolicy", "LogDriver", "ForceUpdate")

@@ -41,6 +41,7 @@ from skep.docker.registry_auth import Credentials
 from skep.docker.routes import Access
 from skep.http_client import MIB
 from skep.model.engine import (
+    Compute,
     Container,
     ContainerOrigin,
     EngineEvent,
@@ -475,6 +476,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ImageCalls):
         except NotFoundError:
             return None
         return ContainerOrigin(made, image.Config or {})
+
+    async def container_use(self, container: str) -> Compute:
+        what, path = f"read the statistics of {container}", f"containers/{quote(container)}/stats"
+        return decode.read_use(await self._http.read(what, path, decode.StatsAnswer, [("stream", "0")], lane=Lane.WAIT))
 
     async def rename_container(self, container: str, name: str) -> None:
         path = f"containers/{quote(container)}/rename"

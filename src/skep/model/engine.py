@@ -8,6 +8,20 @@ from skep.model.json import JsonObject
 
 
 @dataclass(frozen=True, slots=True)
+class Compute:
+    """An amount of CPU and memory. 1e9 nano-CPUs are one core."""
+
+    nano_cpus: int = 0
+    memory_bytes: int = 0
+
+    def __add__(self, other: "Compute") -> "Compute":
+        return Compute(self.nano_cpus + other.nano_cpus, self.memory_bytes + other.memory_bytes)
+
+
+NO_COMPUTE = Compute()
+
+
+@dataclass(frozen=True, slots=True)
 class EngineInfo:
     """GET /info, which works on every node and needs no quorum (semantics.md 5.2).
 
@@ -36,6 +50,7 @@ class EngineInfo:
     classic: bool = False
     nodes: tuple[tuple[str, bool], ...] = ()
     managers: int = 0
+    capacity: Compute = NO_COMPUTE
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +93,7 @@ class Node:
     created_s: float = 0.0
     os_type: str = ""
     architecture: str = ""
+    capacity: Compute = NO_COMPUTE
 
 
 @dataclass(frozen=True, slots=True)
@@ -128,6 +144,7 @@ class Task:
     created_s: float = 0.0
     template: str = ""
     placement: str = ""
+    reserved: Compute = NO_COMPUTE
 
     @property
     def runs(self) -> bool:
@@ -283,6 +300,7 @@ class EngineState:
     labels: tuple[tuple[str, str], ...] = field(default=())
     nodes: tuple[tuple[str, bool], ...] = ()
     node_id: str = ""
+    capacity: Compute = NO_COMPUTE
 
 
 @dataclass(frozen=True, slots=True)
