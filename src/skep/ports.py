@@ -5,6 +5,7 @@ Every method may raise UnavailableError (no response or a temporary error; the o
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
@@ -23,6 +24,7 @@ from skep.model.engine import (
     Task,
     Volume,
 )
+from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.json import JsonObject, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
@@ -204,6 +206,33 @@ class MeasuresContainers(Protocol):
 
     async def container_use(self, container: str) -> Compute:
         """Measure for a second or two. A stopped container uses nothing. NotFoundError if it does not exist."""
+
+
+class Process(Protocol):
+    """A command that runs in a container. One task may read while another writes."""
+
+    async def read(self) -> tuple[int, bytes] | None:
+        """The next output and its stream, STDOUT or STDERR; None at the end."""
+
+    async def write(self, data: bytes) -> None:
+        """Send input, and wait while the command does not read. Input after its exit is discarded."""
+
+    async def close_stdin(self) -> None: ...
+    async def resize(self, rows: int, columns: int) -> None: ...
+    async def result(self) -> ExecResult:
+        """The exit code. Call it after the end of the output."""
+
+
+Attach = Callable[[ExecTarget, Process], Awaitable[None]]
+"""Connects a client to a process until its output ends. Raises DisconnectedError if the client is gone earlier."""
+
+
+@runtime_checkable
+class RunsCommands(Protocol):
+    """Engines that can run a command in a container."""
+
+    def exec(self, container: str, request: ExecRequest) -> AbstractAsyncContextManager[Process]:
+        """Start the command. Leaving the block disconnects from it, but does not stop it."""
 
 
 class Engines(Protocol):

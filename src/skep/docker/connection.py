@@ -5,17 +5,18 @@ import json
 import os
 import re
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar, get_origin
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 import aiohttp
 import msgspec
 from msgspec import Struct
 
 from skep.docker.decode import Classifier, UnreachableError, answer_kind, engine_error, redact
+from skep.docker.raw_stream import RawStream
 from skep.docker.registry_auth import Credentials, credentials
 from skep.docker.routes import TLS_PORT, Access, Route, check_endpoint, open_route
 from skep.http_client import KIB, MIB, TooLongError, read_start, read_within
@@ -168,6 +169,8 @@ class Lane(StrEnum):
     ACT = "act"
     WAIT = "wait"
     """Calls that wait for a container, such as a stop with a grace period."""
+    EXEC = "exec"
+    """Calls for `skep exec`, which must not delay the reconciler."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +230,7 @@ class Connection:
         self._read_timeout_s = read_timeout_s
         count = parallel or 2 * (os.cpu_count() or 1)
         self.endpoint, self._access = endpoint, access
-        sizes = {Lane.READ: count, Lane.ACT: count, Lane.WAIT: 16 * count}
+        sizes = {Lane.READ: count, Lane.ACT: count, Lane.WAIT: 16 * count, Lane.EXEC: count}
         self._slots = {lane: asyncio.Semaphore(size) for lane, size in sizes.items()}
         self._session: aiohttp.ClientSession | None = None
         self._route: Route | None = None
@@ -354,10 +357,19 @@ class Connection:
         timeout_s: float = ACT_TIMEOUT_S,
         registry_auth: str = "",
         meaning: Classifier = answer_kind,
+        lane: Lane = Lane.ACT,
     ) -> T:
         """POST of `body`, the answer parsed as `type_`."""
         answer = await self.act(
-            what, "POST", path, query, body=body, timeout_s=timeout_s, registry_auth=registry_auth, meaning=meaning
+            what,
+            "POST",
+            path,
+            query,
+            body=body,
+            timeout_s=timeout_s,
+            lane=lane,
+            registry_auth=registry_auth,
+            meaning=meaning,
         )
         return self._parsed(what, answer, type_)
 
@@ -381,6 +393,22 @@ class Connection:
             async with timer.waiting():
                 response = await stack.enter_async_context(self._response(replace(request, data=sent)))
             yield timer.received(response.content.iter_any())
+
+    async def upgrade(self, what: str, path: str, body: JsonObject) -> RawStream:
+        """POSTs `body` on a new connection, which then carries raw bytes without a timeout. The caller closes it."""
+        async with (
+            self._slots[Lane.EXEC],
+            self._translated(Request(what, "POST", path)),
+            asyncio.timeout(ACT_TIMEOUT_S),
+        ):
+            target, route = f"/v{await self.version()}/{path}", self._opened()[1]
+            with ExitStack() as on_error:
+                stream = on_error.enter_context(closing(await route.dial()))
+                status, error = await stream.upgrade(urlsplit(route.url).netloc, target, msgspec.json.encode(body))
+                if status not in (101, 200):
+                    raise _RefusedError(status, _message(error))
+                on_error.pop_all()
+            return stream
 
     async def _call(self, request: Request, timeout_s: float, lane: Lane) -> bytes | bytearray:
         async with self._slots[lane], self._translated(request):

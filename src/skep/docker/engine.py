@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, suppress
 from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote
@@ -37,6 +37,7 @@ from skep.docker.decode import (
     service_kind,
     start_kind,
 )
+from skep.docker.exec import DockerProcess, run_exec
 from skep.docker.registry_auth import Credentials
 from skep.docker.routes import Access
 from skep.http_client import MIB
@@ -57,6 +58,7 @@ from skep.model.engine import (
     platform,
 )
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
+from skep.model.exec import ExecRequest
 from skep.model.json import Json, JsonObject
 from skep.model.state import Role
 
@@ -450,6 +452,9 @@ class DockerEngine(ServiceCalls, SwarmCalls, ImageCalls):
                 if not self._http.classic or decode.matches_filters(event, filters):
                     yield event
         raise UnavailableError(f"could not {what} on {self.endpoint}: the stream ended")
+
+    def exec(self, container: str, request: ExecRequest) -> AbstractAsyncContextManager[DockerProcess]:
+        return run_exec(self._http, container, request)
 
     async def containers(self, labels: Mapping[str, str]) -> Sequence[Container]:
         query = [("all", "1"), *_label_filters(labels)]

@@ -1,5 +1,6 @@
 """Turns an endpoint into a connection pool (unix, TCP, TLS, ssh, docker context), and finds this host's engine."""
 
+import asyncio
 import errno
 import hashlib
 import ipaddress
@@ -14,11 +15,13 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import aiohttp
+from aiohappyeyeballs import start_connection
 from aiohttp import AddrInfoType
 from aiohttp.client_exceptions import UnixClientConnectorError
 
 from skep.docker.decode import UnreachableError
-from skep.docker.tls import RenewingContext, hung_up_fault, tls_fault
+from skep.docker.raw_stream import RawStream, TlsStream
+from skep.docker.tls import RenewingContext, hung_up_fault, tls_context, tls_fault
 from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, SshConnector, TunnelConnector, split_exec_endpoint
 from skep.docker.tunnels import SCHEME as EXEC
 from skep.model.engine import TlsFiles
@@ -112,6 +115,17 @@ class Route:
         if isinstance(self.connector, TunnelConnector):
             await self.connector.end_tunnels()
 
+    async def dial(self) -> RawStream:
+        """Opens a connection outside the pool. Raises OSError."""
+        if isinstance(self.connector, TunnelConnector):
+            return RawStream(*await self.connector.dial())
+        if isinstance(self.connector, aiohttp.UnixConnector):
+            return RawStream(await _connect_unix(self.connector.path))
+        url, context = urlsplit(self.url), tls_context(self.tls) if self.tls else None
+        addresses = await asyncio.get_running_loop().getaddrinfo(url.hostname, url.port, type=socket.SOCK_STREAM)
+        connection = await start_connection(addresses, happy_eyeballs_delay=0.25, socket_factory=keepalive_socket)
+        return TlsStream(connection, context, url.hostname or "") if context else RawStream(connection)
+
     def fault(self, error: BaseException, *, fresh: bool) -> str:
         """Explains a connection failure; empty if the error's own message is enough.
 
@@ -127,6 +141,16 @@ class Route:
         if not faults and not (fresh and any(isinstance(cause, _HUNG_UP) for cause in causes)):
             return ""
         return tls_fault(faults[0], self.tls) if faults else hung_up_fault(self.tls)
+
+
+async def _connect_unix(path: str) -> socket.socket:
+    connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+    try:
+        await asyncio.get_running_loop().sock_connect(connection, path)
+    except BaseException:
+        connection.close()
+        raise
+    return connection
 
 
 _NO_CONNECTION = (aiohttp.ClientConnectorError, aiohttp.ClientConnectorDNSError, UnixClientConnectorError)

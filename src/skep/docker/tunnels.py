@@ -6,6 +6,7 @@ has answered a ping, so that a failing tunnel reports its own error in time.
 
 import asyncio
 import contextlib
+import select
 import shlex
 import socket
 import tempfile
@@ -62,6 +63,10 @@ class Tunnel(ABC):
     async def end(self) -> None:
         """Stops the tunnel and waits for it."""
 
+    @abstractmethod
+    async def check_exit(self) -> None:
+        """Call after the end of the output. Raises UnreachableError if the tunnel broke."""
+
     async def error_output(self) -> str:
         """Stops the tunnel and returns its stderr as one line."""
         with contextlib.suppress(TimeoutError):
@@ -97,11 +102,11 @@ class TunnelConnector(aiohttp.BaseConnector):
         self, req: "ClientRequest", traces: "list[Trace]", timeout: aiohttp.ClientTimeout
     ) -> "ResponseHandler":
         async with self._handshakes:
-            ours = await self._dial()
+            ours, _ = await self.dial()
         _, protocol = await self._loop.create_connection(self._factory, sock=ours)
         return protocol
 
-    async def _dial(self) -> socket.socket:
+    async def dial(self) -> tuple[socket.socket, Tunnel]:
         """A socket on which the engine has answered. Raises UnreachableError with the tunnel's stderr."""
         ours, theirs = socket.socketpair()
         ours.setblocking(False)
@@ -114,7 +119,7 @@ class TunnelConnector(aiohttp.BaseConnector):
         except BaseException:
             ours.close()
             raise
-        return ours
+        return ours, tunnel
 
     async def _greet(self, ours: socket.socket, tunnel: Tunnel) -> None:
         try:
@@ -168,6 +173,7 @@ class _ExecTunnel(Tunnel):
 
     def __init__(self, stream: "Stream", theirs: socket.socket) -> None:
         self._stream, self._socket = stream, theirs
+        self._is_complete = False
         self.task = asyncio.create_task(self._relay())
 
     async def _relay(self) -> None:
@@ -186,7 +192,20 @@ class _ExecTunnel(Tunnel):
     async def _inwards(self) -> None:
         loop = asyncio.get_running_loop()
         while data := await loop.sock_recv(self._socket, CHUNK):
-            await self._stream.write_in(data)
+            with contextlib.suppress(OSError, AssertionError):  # the exec has ended, but its output may be unread
+                await self._stream.write_in(data)
+        if not _has_hung_up(self._socket) and self._forward_eof():
+            await loop.create_future()  # the output continues
+
+    def _forward_eof(self) -> bool:
+        """Half-close the exec, and return whether its transport supports that. aiodocker has no method for it."""
+        response = self._stream._resp
+        transport = response.connection.transport if response and response.connection else None
+        if transport is not None and not transport.is_closing():
+            if not transport.can_write_eof():
+                return False
+            transport.write_eof()
+        return True
 
     async def _outwards(self) -> None:
         loop = asyncio.get_running_loop()
@@ -195,6 +214,11 @@ class _ExecTunnel(Tunnel):
                 self._stderr = (self._stderr + message.data)[-STDERR_BYTES:]
             else:
                 await loop.sock_sendall(self._socket, message.data)
+        self._is_complete = True
+
+    async def check_exit(self) -> None:
+        if not self._is_complete:
+            raise UnreachableError("the tunnel into the machine's container broke")
 
     async def end(self) -> None:
         self.terminate()
@@ -202,6 +226,13 @@ class _ExecTunnel(Tunnel):
 
     def terminate(self) -> None:
         self.task.cancel()
+
+
+def _has_hung_up(connection: socket.socket) -> bool:
+    """Whether the peer closed both directions, as opposed to a half-close."""
+    poll = select.poll()
+    poll.register(connection, select.POLLHUP)
+    return bool(poll.poll(0))
 
 
 class ExecConnector(TunnelConnector):
@@ -263,6 +294,8 @@ class ExecConnector(TunnelConnector):
 
 # --- ssh: one process per connection, with the socket as its stdin and stdout
 
+SSH_FAILED = 255
+"""The exit code for an error of ssh itself."""
 CONNECT_TIMEOUT_S = 6
 """Shorter than the probe timeout (10 s), so that users see ssh's error."""
 ALIVE_INTERVAL_S = 10
@@ -302,6 +335,12 @@ class _SshTunnel(Tunnel):
             await self._process.wait()
             stderr.seek(max(0, stderr.seek(0, SEEK_END) - STDERR_BYTES))
             self._stderr = stderr.read().replace(b"\r", b"")
+
+    async def check_exit(self) -> None:
+        await asyncio.wait([self.task], timeout=STOP_TIMEOUT_S)
+        code = self._process.returncode or 0
+        if code == SSH_FAILED or code < 0:
+            raise UnreachableError(f"ssh failed: {await self.error_output() or 'no output'}")
 
     async def end(self) -> None:
         self.terminate()

@@ -78,6 +78,10 @@ class NoImageError(RejectedError):
     """An image pull failed, with the registry's message. Nothing was created; retry later or elsewhere."""
 
 
+class DisconnectedError(SkepError):
+    """The connection to the client has closed. There is nobody to respond to."""
+
+
 class StaleTermError(SkepError):
     """Stop acting: another controller has taken over since this term began."""
 

@@ -1,0 +1,166 @@
+"""Runs a command in a container, as `docker exec` does. Implements ports.Process."""
+
+import asyncio
+import struct
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from urllib.parse import quote
+
+import msgspec
+
+from skep.docker.connection import Connection, Lane
+from skep.docker.raw_stream import RawStream
+from skep.model.errors import NotFoundError, SkepError, UnavailableError
+from skep.model.exec import CANNOT_RUN, KILLED, NOT_FOUND, STDERR, STDOUT, ExecRequest, ExecResult
+from skep.model.json import JsonObject
+
+_HEADER = struct.Struct(">BxxxL")
+"""Without a terminal, each piece of output starts with its stream and its length."""
+
+CTRL_D = b"\x04"
+
+STOP_CHECKS, STOP_CHECK_S = 10, 0.2
+"""When a container stops, the engine reports the end of its commands slightly earlier than its own."""
+
+_NOT_FOUND_TEXTS = ("executable file not found", ": stat ")
+_STOPPED = ExecResult(KILLED, "the container stopped")
+
+
+class _Created(msgspec.Struct, rename="pascal"):
+    id: str
+
+
+class _State(msgspec.Struct, rename="pascal"):
+    """The state of an exec or a container. `pid` is 0 if the command never started."""
+
+    running: bool = False
+    exit_code: int | None = None
+    pid: int | None = None
+
+
+class _Container(msgspec.Struct, rename="pascal"):
+    state: _State
+
+
+@asynccontextmanager
+async def run_exec(http: Connection, container: str, request: ExecRequest) -> AsyncIterator["DockerProcess"]:
+    """Start the command. Leaving the block disconnects from it; the Engine API cannot stop it."""
+    what, has_size = f"exec in container {container[:12]}", request.tty and request.rows and request.columns
+    terminal: JsonObject = {"Tty": request.tty, "ConsoleSize": [request.rows, request.columns] if has_size else None}
+    body: JsonObject = {
+        **terminal,
+        "Cmd": list(request.command),
+        "Env": list(request.env),
+        "User": request.user,
+        "WorkingDir": request.workdir,
+        "AttachStdin": request.stdin,
+        "AttachStdout": True,
+        "AttachStderr": True,
+    }
+    created = await http.create(
+        what, f"containers/{quote(container, safe='')}/exec", _Created, body=body, lane=Lane.EXEC
+    )
+    path = f"exec/{quote(created.id, safe='')}"
+    stream = await http.upgrade(what, f"{path}/start", terminal)
+    try:
+        process = DockerProcess(http, stream, container, path, tty=request.tty)
+        if has_size:
+            await process.resize(request.rows, request.columns)  # engines before 23.0 ignore ConsoleSize
+        yield process
+    finally:
+        stream.close()
+
+
+class DockerProcess:
+    """A started exec. `path` is its path in the Engine API."""
+
+    def __init__(self, http: Connection, stream: RawStream, container: str, path: str, *, tty: bool) -> None:
+        self._http, self._stream, self._container, self._path, self._tty = http, stream, container, path, tty
+        self._channel, self._frame_left = STDOUT, 0
+        self._last_input = b""
+        self._has_output = False
+        self._start_failure: ExecResult | None = None
+
+    async def read(self) -> tuple[int, bytes] | None:
+        try:
+            data = await (self._stream.read() if self._tty else self._read_frame())
+        except OSError as error:
+            if isinstance(error, ConnectionResetError) and self._last_input and not self._frame_left:
+                return None  # the command exited without reading all its input
+            raise UnavailableError(f"lost the connection to {self._http.endpoint}: {error}") from error
+        if data and not self._has_output:
+            self._has_output = True
+            self._start_failure = await self._check_start(data)
+        return (self._channel, data) if data and self._start_failure is None else None
+
+    async def _read_frame(self) -> bytes:
+        """Return the next bytes of the current frame, so that a frame of any length needs little memory."""
+        header = b""
+        while not self._frame_left and (data := await self._stream.read(_HEADER.size - len(header))):
+            header += data
+            if len(header) == _HEADER.size:
+                channel, self._frame_left = _HEADER.unpack(header)
+                self._channel, header = STDOUT if channel <= STDOUT else STDERR, b""
+        data = await self._stream.read(self._frame_left) if self._frame_left else b""
+        if not data and (header or self._frame_left):
+            raise ConnectionError("the output is incomplete")
+        self._frame_left -= len(data)
+        return data
+
+    async def _check_start(self, output: bytes) -> ExecResult | None:
+        """The engine reports a failed start as output on stdout. Before 23.0, the exit code is always 126."""
+        state = await self._inspect()
+        if state is None or state.pid != 0 or not state.exit_code:
+            return None
+        text = output.decode(errors="replace").strip().removesuffix(": unknown")
+        is_missing = any(part in text for part in _NOT_FOUND_TEXTS) and "permission denied" not in text
+        detail = text.rpartition("container process: ")[2]
+        return ExecResult(NOT_FOUND if is_missing else CANNOT_RUN, "the command could not start", detail)
+
+    async def write(self, data: bytes) -> None:
+        self._last_input = data[-1:] or self._last_input
+        with suppress(OSError):
+            await self._stream.write(data)
+
+    async def close_stdin(self) -> None:
+        """A terminal gets Ctrl-D, because a half-close would end its output too. An unfinished line takes two."""
+        if self._tty:
+            await self.write(CTRL_D if self._last_input in b"\r\n" else 2 * CTRL_D)
+        else:
+            with suppress(OSError):
+                self._stream.write_eof()
+
+    async def resize(self, rows: int, columns: int) -> None:
+        if self._tty:
+            with suppress(SkepError):  # the command may have just exited
+                query = [("h", str(rows)), ("w", str(columns))]
+                await self._http.act("resize the terminal", "POST", f"{self._path}/resize", query, lane=Lane.EXEC)
+
+    async def result(self) -> ExecResult:
+        """The engine stores the exit code before it ends the output. Waiting for a code could hide lost output."""
+        if self._start_failure is not None:
+            return self._start_failure
+        state = await self._inspect()
+        if state is None or (state.exit_code in (None, KILLED) and await self._container_stops()):
+            return _STOPPED
+        if state.running or state.exit_code is None:
+            raise UnavailableError(f"{self._http.endpoint} closed the connection while the command was running")
+        return ExecResult(state.exit_code)
+
+    async def _inspect(self) -> _State | None:
+        """None if the container was removed."""
+        try:
+            return await self._http.read("read the exit code", f"{self._path}/json", _State, lane=Lane.EXEC)
+        except NotFoundError:
+            return None
+
+    async def _container_stops(self) -> bool:
+        path = f"containers/{quote(self._container, safe='')}/json"
+        for _ in range(STOP_CHECKS):
+            try:
+                if not (await self._http.read("inspect the container", path, _Container, lane=Lane.EXEC)).state.running:
+                    return True
+            except NotFoundError:
+                return True
+            await asyncio.sleep(STOP_CHECK_S)
+        return False
