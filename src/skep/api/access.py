@@ -6,9 +6,11 @@ because docker-machine's certificates have no roles.
 """
 
 import asyncio
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import cache
 from typing import Any
 
 import structlog
@@ -104,6 +106,37 @@ PREFIX = "skep:"
 NAME_MAX = 64
 """X.520's limit for the length of a common name."""
 
+WEBSOCKET = "WEBSOCKET"
+"""Stands for the method in the name of a WebSocket route."""
+
+VIEWER_ROUTES = (
+    "GET /healthz",
+    "GET /readyz",
+    "GET /metrics",
+    "GET /status",
+    "GET /v1/openapi.json",
+    "GET /v1/status",
+    "GET /v1/overview",
+    "GET /v1/overview/stream",
+    "GET /v1/clusters",
+    "GET /v1/nodes",
+    "GET /v1/events",
+    "GET /v1/events/stream",
+    "GET /v1/groups",
+    "GET /v1/groups/{name}",
+    "GET /v1/groups/{name}/history",
+    "GET /v1/groups/{name}/spec",
+    "GET /v1/workloads",
+    "GET /v1/workloads/{name}",
+    "GET /v1/workloads/{name}/history",
+    "GET /v1/workloads/{name}/spec",
+    "GET /v1/workloads/{name}/logs",
+)
+"""The routes that only read. All others require an admin, whatever their method, so a new route starts out closed.
+
+`plan` and `check` are not among them: they run plugins, and a plan would confirm a guess at a hidden value.
+"""
+
 
 class Role(StrEnum):
     """The permissions of a client certificate."""
@@ -128,13 +161,40 @@ class TlsPeer:
             return f"the certificate of {self.name} is read-only (skep:viewer)"
         return ""
 
-    def denial_reason(self, method: str) -> str:
-        """The reason why this client may not use the method, or an empty string."""
+    def denial_reason(self, method: str, path: str) -> str:
+        """The reason why this client may not use the route, or an empty string."""
         if self.role is Role.NONE:
-            return f"the certificate of {self.name} has no valid role: it needs skep:admin or skep:viewer"
-        if self.role is Role.VIEWER and method not in ("GET", "HEAD"):
-            return f"the certificate of {self.name} is read-only (skep:viewer): {method} requires skep:admin"
+            return f"{self.bounds()}: it needs skep:admin or skep:viewer"
+        if self.role is Role.VIEWER and not _is_for_viewers(method, path):
+            return f"{self.bounds()}: {'this route' if method in ('GET', WEBSOCKET) else method} requires skep:admin"
         return ""
+
+
+def _is_for_viewers(method: str, path: str) -> bool:
+    return _viewer_pattern().fullmatch(f"{'GET' if method == 'HEAD' else method} {path}") is not None
+
+
+@cache
+def _viewer_pattern() -> re.Pattern[str]:
+    return re.compile("|".join("[^/]+".join(map(re.escape, re.split(r"{\w+}", route))) for route in VIEWER_ROUTES))
+
+
+class RoleGuard:
+    """Rejects requests and WebSockets that the client's role does not allow, before their body is read.
+
+    The scope's state must contain `tls_peer`, and `log_refusal`, which logs a reason.
+    """
+
+    def __init__(self, app: ASGIApp) -> None:
+        self._app = app
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        peer: TlsPeer = scope["state"]["tls_peer"]
+        reason = peer.denial_reason(scope["method"] if scope["type"] == "http" else WEBSOCKET, scope["path"])
+        if reason and peer.role is Role.VIEWER:
+            scope["state"]["log_refusal"](peer.bounds())
+        app = problem_response(403, Problem(reason, "Forbidden")) if reason else self._app
+        await app(scope, receive, send)
 
 
 def tls_peer(certificate: Mapping[str, Any]) -> TlsPeer:

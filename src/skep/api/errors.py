@@ -97,26 +97,31 @@ class Incidents:
         except ClientDisconnect:  # there is no client to respond to
             return
         except Exception as error:  # last resort: log the traceback, never send it
-            answer = _incident(error, scope.get("path", ""))
+            answer = problem_response(500, _incident(error, scope.get("path", "")))
             if not started:
                 await answer(scope, receive, send)
 
 
-def _incident(error: Exception, path: str) -> Response:
+def _incident(error: Exception, path: str) -> Problem:
     incident = secrets.token_hex(4)
     log.error("request failed", incident=incident, path=path, exc_info=error)
     text = f"internal error (incident {incident}): this is a bug in skep; search the server log for this ID"
-    return problem_response(500, Problem(text, "Bug", incident=incident))
+    return Problem(text, "Bug", incident=incident)
 
 
 async def _on_skep_error(request: Request, error: Exception) -> Response:
+    return problem_response(*problem_of(error, request.url.path))
+
+
+def problem_of(error: Exception, path: str) -> tuple[int, Problem]:
+    """The status and body for an error. An unexpected error is logged as an incident."""
     status = next((STATUSES[kind] for kind in type(error).__mro__ if kind in STATUSES), None)
     if status is None:
-        return _incident(error, request.url.path)
+        return 500, _incident(error, path)
     reason = type(error).__name__.removesuffix("Error")
     faults = _bounded(error.faults) if isinstance(error, InvalidError) else ()
     text = "\n".join(map(str, faults)) if faults else str(error)
-    return problem_response(status, Problem(text, reason, faults))
+    return status, Problem(text, reason, faults)
 
 
 def _bounded(faults: tuple[Fault, ...]) -> tuple[Fault, ...]:
@@ -176,6 +181,7 @@ _WORDS = {
     413: "The request is larger than 4 MiB",
     415: "The Content-Type is not JSON",
     422: "Invalid input; all errors are listed",
+    426: "The path requires a WebSocket",
     431: "More than 64 KiB of headers",
     500: "Internal error, with the ID of its log entry",
     502: "An engine or plugin returned an error",

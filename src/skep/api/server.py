@@ -144,6 +144,7 @@ class ServerTimeouts:
     `request_s`: to receive a request, from the connect or its first byte. Allows 4 MiB at 140 kB/s.
     `stuck_s`: until a client that reads nothing is disconnected. It can resume an event stream later.
     `idle_s`: keep-alive between requests.
+    `ping_s`: between pings on a WebSocket, which has no other timeout. A ping to a client that is gone fails.
     `grace_s`: for running requests at shutdown. Long polls and streams end at once.
     """
 
@@ -151,6 +152,7 @@ class ServerTimeouts:
     stuck_s: float = 60.0
     idle_s: int = 5
     grace_s: int = 1
+    ping_s: float = 20.0
 
 
 class ServerConfig(uvicorn.Config):
@@ -161,6 +163,9 @@ class ServerConfig(uvicorn.Config):
 
 HEAD_BYTES_MAX = 64 * 1024
 """Headers of one request. httptools itself has no limit. Chunk sizes and trailers count as well."""
+
+MESSAGE_BYTES_MAX = 1024 * 1024
+"""One WebSocket message."""
 
 FRAMING = 8
 """Chunk headers may add up to an eighth of the body's size."""
@@ -174,6 +179,7 @@ class LimitedProtocol(HttpToolsProtocol):
     """
 
     config: ServerConfig
+    serves_websockets = True
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)
@@ -181,6 +187,7 @@ class LimitedProtocol(HttpToolsProtocol):
         self._stuck: asyncio.TimerHandle | None = None
         self._body_bytes = self._earlier_bytes = self._other_bytes = 0
         self._in_body = False
+        self._close_websocket: Callable[[], None] | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -223,6 +230,27 @@ class LimitedProtocol(HttpToolsProtocol):
         super().on_message_complete()
         self._in_body = False
         self._stop_clock()
+
+    def _should_upgrade_to_ws(self) -> bool:
+        return self.serves_websockets
+
+    def handle_websocket_upgrade(self) -> None:
+        """Hand the connection over, together with the request's state, which may contain a rejection."""
+        from skep.api.websocket import WebSocketProtocol  # noqa: PLC0415 - slow to import
+
+        if self.transport.is_closing() or (self.cycle is not None and not self.cycle.response_complete):
+            self.transport.close()  # an upgrade cannot be pipelined
+            return
+        self._stop_clock()
+        self.resume_writing()
+        state = self.scope["state"]
+        websocket = WebSocketProtocol(self, config=self.config, server_state=self.server_state, app_state=state)
+        self._close_websocket = websocket.shutdown
+        self.ws_protocol_class = lambda **_: websocket  # type: ignore[assignment]
+        super().handle_websocket_upgrade()
+
+    def shutdown(self) -> None:
+        (self._close_websocket or super().shutdown)()
 
     def send_400_response(self, msg: str) -> None:
         self._refuse(400, Problem("the request is not valid HTTP/1.1", "Invalid"))
@@ -372,7 +400,11 @@ def _config(
     config = ServerConfig(
         answer,
         http=protocol,
-        ws="none",
+        ws="none",  # LimitedProtocol loads it on demand
+        ws_max_size=MESSAGE_BYTES_MAX,
+        ws_per_message_deflate=False,
+        ws_ping_interval=patience.ping_s,
+        ws_ping_timeout=None,  # under back-pressure, a pong waits behind the data
         lifespan="off",
         interface="asgi3",
         backlog=BACKLOG,

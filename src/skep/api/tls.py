@@ -18,7 +18,7 @@ from weakref import WeakSet
 import structlog
 from starlette.types import ASGIApp
 
-from skep.api.access import Role, foreign_page, tls_peer
+from skep.api.access import Role, RoleGuard, foreign_page, tls_peer
 from skep.api.errors import Problem
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.files import Stamps, stamps, unreadable
@@ -302,7 +302,7 @@ _OVER = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
 
 
 class TlsProtocol(LimitedProtocol):
-    """Puts the certificate's name into the scope's state as `peer`, and enforces its role.
+    """Puts the certificate's name into the scope's state as `peer`, and its role for RoleGuard.
 
     `tell` logs a rejection: on connect for a client without a role, and on a write for a viewer.
     `is_trusted` checks that the CAs from the time of the handshake are still trusted.
@@ -317,6 +317,7 @@ class TlsProtocol(LimitedProtocol):
         self.tls_peer = tls_peer(transport.get_extra_info("ssl_object").getpeercert())
         may_change = self.tls_peer.role is Role.ADMIN
         self.app_state = {**self.app_state, "stop": self.over, "peer": self.tls_peer.name, "may_change": may_change}
+        self.app_state |= {"tls_peer": self.tls_peer, "log_refusal": self.tell}
         if self.tls_peer.role is Role.NONE:
             self.tell(self.tls_peer.bounds())
 
@@ -324,13 +325,9 @@ class TlsProtocol(LimitedProtocol):
         if not self.is_trusted():
             self._disconnect()
             return
-        words, page = self.tls_peer.denial_reason(self.parser.get_method().decode("ascii", "replace")), ""
-        if words and self.tls_peer.role is Role.VIEWER:
-            self.tell(self.tls_peer.bounds())
-        elif not words and (page := foreign_page(self.headers)):
+        if page := foreign_page(self.headers):
             self.tell(f"{self.tls_peer.name}: {page}")
-        if words or page:
-            self.scope["state"]["refused"] = (403, Problem(words or page, "Forbidden"))
+            self.scope["state"]["refused"] = (403, Problem(page, "Forbidden"))
         super().on_headers_complete()
 
     def _disconnect(self) -> None:
@@ -368,7 +365,7 @@ class TlsServer:
         with listen_tcp(self._host, self._wanted, FLAG) as listener:
             self.port = listener.getsockname()[1]
             log.info("serving HTTPS", address=shown_address(self._host, self.port))
-            await serve_on(listener, self._app, TlsProtocol, self._patience, stop, self._door.admit)
+            await serve_on(listener, RoleGuard(self._app), TlsProtocol, self._patience, stop, self._door.admit)
 
 
 class TlsAcceptor:

@@ -388,6 +388,8 @@ PATIENCE = ServerTimeouts(idle_s=3600, grace_s=10)
 class PluginProtocol(PeerProtocol):
     """Gives the first request as long as later ones, because Go clients open spare connections."""
 
+    serves_websockets = False
+
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self._stop_clock()
