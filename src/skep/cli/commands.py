@@ -218,6 +218,7 @@ SURVIVOR = Parameter(
     help="Manager to recover from. Required if several are left.",
 )
 CONFIRMED = Parameter("confirmed", "--yes", switch=True, help="Perform the recovery. [default: only show the plan]")
+ONCE = Parameter("once", "--once", switch=True, help="Print the whole overview and exit.")
 PRETEND = Parameter("pretend", "--pretend", switch=True, help="Show the plan and change nothing.")
 
 SUBMIT = (
@@ -284,6 +285,7 @@ COMMANDS = (
     Command("plan", "apply:plan", FILES, ADOPT, RESOLVE, OUTPUT, failure_code=PLAN_FAILED),
     Command("delete", "apply:delete", FILES, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, OUTPUT),
     Command("status", "status:status", OUTPUT_WIDE),
+    Command("top", "top.command:top", ONCE, OUTPUT),
     Command(
         "wait",
         "wait:wait",

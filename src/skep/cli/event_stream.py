@@ -8,7 +8,7 @@ from skep.blocking_http import read_json, read_stream, write_request
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
     from typing import Any
 
     from skep.cli.client import Client
@@ -24,9 +24,11 @@ class EventStream:
     the requests of `Client`.
     """
 
-    def __init__(self, client: Client, path: str, timeout_s: float = SILENCE_S) -> None:
+    def __init__(
+        self, client: Client, path: str, timeout_s: float = SILENCE_S, parse: Callable[[bytes], Any] = read_json
+    ) -> None:
         self.last_id = ""
-        self._client, self._path, self._timeout_s = client, path, timeout_s
+        self._client, self._path, self._timeout_s, self._parse = client, path, timeout_s, parse
         self._connection: socket | None = None
         self._closed = False
 
@@ -62,7 +64,7 @@ class EventStream:
             if b"id" in fields:
                 self.last_id = fields[b"id"].decode()
             if b"data" in fields:
-                yield fields.get(b"event", b"message").decode(), read_json(fields[b"data"])
+                yield fields.get(b"event", b"message").decode(), self._parse(fields[b"data"])
 
 
 def split_events(parts: Iterable[bytes]) -> Iterator[dict[bytes, bytes]]:

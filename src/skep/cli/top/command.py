@@ -1,0 +1,59 @@
+"""The command `skep top`."""
+
+# `skep --help` imports this module for the docstring, so the screen's modules are imported on use.
+# ruff: noqa: PLC0415
+from __future__ import annotations
+
+import os
+import sys
+
+from skep.cli.output import emit, say
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from skep.cli.client import Client
+
+PIPE_WIDTH = 120
+
+
+def top(client: Client, once: bool, form: str) -> None:
+    """Show problems, services and nodes on a live screen.
+
+    Problems come first, sorted by who acts next. Below them, each replica appears on its node. Press Enter to describe
+    the selection, l for its logs, s for a shell, / to find, ? for help and q to quit.
+
+    Without a terminal, prints the whole overview once.
+
+    \b
+    Examples:
+      skep top
+      skep top --once
+      skep top -o json
+    """
+    is_terminal = sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
+    if form != "table":
+        emit(client.get("/v1/overview"), form, list)
+    elif once or not is_terminal or not os.isatty(0):
+        _print_once(client, is_terminal)
+    else:
+        from skep.cli.top.session import Session
+
+        Session(client).run()
+
+
+def _print_once(client: Client, styled: bool) -> None:
+    from shutil import get_terminal_size
+
+    from skep.cli.top.screen import complete_frame
+    from skep.cli.top.state import Overview, State
+    from skep.cli.top.terminal import Printer, supports_unicode
+    from skep.cli.top.text import text_of, to_ascii
+
+    snapshot = client.get("/v1/overview")
+    state = State(Overview().updated(snapshot), snapshot["atSeconds"])
+    lines = complete_frame(state, get_terminal_size((PIPE_WIDTH, 0)).columns)
+    if styled:
+        Printer().print(*lines)
+    else:
+        texts = (text_of(line).rstrip() for line in lines)
+        say(*(texts if supports_unicode() else map(to_ascii, texts)))

@@ -1,0 +1,125 @@
+"""Keeps the state current. Threads do all requests, so a slow server never delays a key."""
+
+import json
+import threading
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from skep.cli import resources, status
+from skep.cli.client import Client
+from skep.cli.event_stream import EventStream
+from skep.cli.output import Failure, plain
+from skep.cli.top.state import Item, Overview, State, Subject, sanitize
+
+SILENCE_S = 12.0
+"""The overview's stream has a heartbeat every 5 s."""
+RECONNECT_S = 1.0
+DESCRIBE_S = 5.0
+EVENTS_KEPT = 1000
+
+
+def parse(data: bytes) -> Any:
+    """Parse JSON. The hook lets the main thread run while a large snapshot is parsed."""
+    return json.loads(data, object_hook=lambda item: item)
+
+
+class Feed:
+    """Follows the overview and the events until the process ends. Calls `notify` after each change."""
+
+    def __init__(self, client: Client, notify: Callable[[], None]) -> None:
+        self._client, self._notify = client, notify
+        self._overview = Overview()
+        self._clock_offset_s = 0.0
+        self._events: deque[Item] = deque(maxlen=EVENTS_KEPT)
+        self._descriptions: dict[Subject, Sequence[str]] = {}
+        self._described: tuple[Subject | None, int] = (None, 0)
+        self._outage, self._heard_s = "", 0.0
+        self._error: Exception | None = None
+        self._started, self._page_changed = threading.Event(), threading.Event()
+
+    def start(self) -> None:
+        """Wait for the first snapshot. Raises Failure if the server does not send it."""
+        for work in (self._follow_overview, self._follow_events, self._refresh_description):
+            threading.Thread(target=self._repeat, args=(work,), daemon=True).start()
+        self._started.wait()
+        self.state()
+
+    def state(self) -> State:
+        """The current state. Raises the error that ended a thread, if any."""
+        if self._error:
+            raise self._error
+        now_s = time.time()
+        server_s = (self._heard_s if self._outage else now_s) + self._clock_offset_s
+        return State(
+            self._overview, server_s, tuple(self._events), self._descriptions, self._outage, now_s - self._heard_s
+        )
+
+    def describe(self, subject: Subject | None, width: int) -> None:
+        """Keep the description of this subject current."""
+        if (subject, width) != self._described:
+            self._described = subject, width
+            self._page_changed.set()
+
+    def _repeat(self, work: Callable[[], None]) -> None:
+        try:
+            while True:
+                work()
+        except Exception as error:  # the main thread reports it, after it has restored the terminal
+            self._error = error
+            self._started.set()
+            self._notify()
+
+    def _follow_overview(self) -> None:
+        """Each connection starts with a snapshot, which also proves that the server is back."""
+        try:
+            for _, message in EventStream(self._client, "/v1/overview/stream", SILENCE_S, parse):
+                self._clock_offset_s = message["atSeconds"] - time.time()
+                self._overview, self._outage = self._overview.updated(message), ""
+                self._started.set()
+                self._notify()
+            raise Failure(f"the server at {self._client.path} has stopped")
+        except Failure as error:
+            if not self._started.is_set():
+                raise
+            if not self._outage:
+                self._heard_s = time.time() - (SILENCE_S if isinstance(error.__cause__, TimeoutError) else 0)
+            self._outage = plain(str(error))
+        self._notify()
+        time.sleep(RECONNECT_S)
+
+    def _follow_events(self) -> None:
+        since = self._events[-1]["seq"] if self._events else 0
+        with suppress(Failure):  # the overview's thread reports outages
+            for kind, event in EventStream(self._client, f"/v1/events/stream?since={since}"):
+                if kind == "gap":
+                    self._events.clear()
+                else:
+                    self._events.append(sanitize(event))
+                self._notify()
+        time.sleep(RECONNECT_S)
+
+    def _refresh_description(self) -> None:
+        self._page_changed.wait(DESCRIBE_S)
+        self._page_changed.clear()
+        subject, width = self._described
+        if subject is None or subject[0] == "node":
+            self._descriptions = {}
+            return
+        try:
+            lines = self._description(*subject, width)
+        except Failure as error:
+            lines = [plain(str(error))]
+        self._descriptions = {subject: lines}
+        self._notify()
+
+    def _description(self, kind: str, name: str, width: int) -> list[str]:
+        if kind == "cluster":
+            views = [view for view in self._client.get("/v1/clusters") if view["name"] == name]
+            return [line for view in views for line in status.engines(view).folded(width)]
+        view = self._client.get(resources.path_of(kind, name))
+        if kind == "workload":  # the page lists all replicas itself, but without their next steps
+            view["members"] = [one for one in view["members"] if one["next"]]
+        return resources.description(view, lambda table: table.folded(width))

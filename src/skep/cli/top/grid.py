@@ -1,0 +1,190 @@
+"""Draws services and nodes: as a matrix if the nodes fit side by side, otherwise as a list and tiles."""
+
+from collections import defaultdict
+from itertools import groupby
+
+from skep.cli.output import cells
+from skep.cli.top.pane import Row
+from skep.cli.top.state import Item, Search
+from skep.cli.top.symbols import RESOURCES, Resource, glyphs, node_status, ready_count, sign
+from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, fit, spread, wrap
+
+MATRIX_NODES_MAX = 24
+COLUMN_MIN, COLUMN_MAX = 6, 26
+FIGURES_WIDTH = len("0.25/16G 100%")
+"""A narrower column shows reservations as percentages."""
+TILE_MIN = len("CPU 0.25/16G 100%")
+
+
+class Grid:
+    """The list of services that both layouts have on their left."""
+
+    def __init__(self, search: Search, width: int) -> None:
+        self.search, self.width = search, width
+        self._overview = overview = search.overview
+        self._services = [overview.services[id] for id in search.services]
+        self._nodes = [overview.nodes[id] for id in search.nodes]
+        self.service_rows: list[Row] = list(zip(search.services))
+        self._count_width = (
+            2 * len(str(max([max(one["desired"], one["ready"]) for one in self._services], default=0))) + 1
+        )
+        self._name_width = min(width // 3, max(10, max(map(len, search.services), default=0)))
+        self._tag_width = 0
+
+    @property
+    def label_width(self) -> int:
+        return 2 + self._name_width + 1 + self._tag_width + self._count_width
+
+    def _heading(self, row: int) -> list[Line]:
+        """The cluster's name above its first service, if there are several clusters."""
+        cluster = self._services[row]["cluster"]
+        is_first = not row or self._services[row - 1]["cluster"] != cluster
+        return [[(BOLD, cluster or "no cluster")]] if is_first and len(self._overview.clusters) > 1 else []
+
+    def _label(self, service: Item, selected: str) -> list[Line]:
+        subject = ("workload", service["id"])
+        style = SELECTED if selected else BOLD if subject in self._overview.attention else ""
+        name, *rest = wrap([(style, service["id"])], self._name_width)
+        line = [sign(self._overview, subject), ("", " "), *fit(name, self._name_width)]
+        line += fit([(GREY, f"  {_tags(service)}")], self._tag_width)
+        first = spread(line, [ready_count(self._overview, subject)], self.label_width)
+        return [first, *([("", "  "), *more] for more in rest)]
+
+    def _unplaced(self, replicas: list[Item], width: int) -> list[Line]:
+        unplaced = [one for one in replicas if one["node"] not in self._overview.nodes]
+        label = "   no node"
+        width -= len(label) + 1
+        return beside([([[(GREY, label)]], len(label)), (glyphs(unplaced, width), width)]) if unplaced else []
+
+
+class Matrix(Grid):
+    """A row for each service and a column for each node."""
+
+    def __init__(self, search: Search, width: int) -> None:
+        super().__init__(search, width)
+        self.node_rows: list[Row] = [search.nodes] if search.nodes else []
+        count = max(1, len(self._nodes))
+        longest = max((cells(one["name"]) for one in self._nodes), default=0)
+        spare = width - self.label_width - 1 - count * (max(longest, FIGURES_WIDTH) + 2)
+        if spare >= 10:
+            self._tag_width = min(spare, 32, 3 + max((len(_tags(one)) for one in self._services), default=0))
+        self._column = min(max(COLUMN_MAX, longest), (width - self.label_width - 1) // count - 1)
+        # In narrow columns, the group's name appears only in the line above.
+        self._names = [
+            one["name"] if longest <= self._column else one["name"].removeprefix(f"{one['group']}-")
+            for one in self._nodes
+        ]
+
+    @property
+    def fits(self) -> bool:
+        return all(max(COLUMN_MIN, cells(name)) <= self._column for name in self._names)
+
+    def _row(self, label: list[Line], columns: list[list[Line]]) -> list[Line]:
+        return beside([(label, self.label_width + 1), *((one, self._column) for one in columns)])
+
+    def draw_service(self, row: int, selected: str) -> list[Line]:
+        service = self._services[row]
+        replicas = self.search.replicas_of(("workload", service["id"]))
+        by_node = defaultdict(list)
+        for replica in replicas:
+            by_node[replica["node"]].append(replica)
+        columns = [glyphs(by_node[id], self._column) for id in self.search.nodes]
+        lines = self._row(self._label(service, selected), columns)
+        return self._heading(row) + lines + self._unplaced(replicas, self.width)
+
+    def draw_nodes(self, row: int, selected: str, brief: bool = False) -> list[Line]:
+        """The head of the matrix. If `brief`, only the names."""
+        names = [
+            [[(SELECTED if id == selected else BOLD, name)]]
+            for id, name in zip(self.search.nodes, self._names, strict=True)
+        ]
+        if brief:
+            return self._row([], names)
+        units = "reserved, used" if self._column >= FIGURES_WIDTH else "% reserved·used"
+        labels = [[(GREY, text.rjust(self.label_width))] for text in ("", units, *(one.label for one in RESOURCES))]
+        columns = [
+            [*name, [node_status(self._overview, node)], *(_figures(one, node, self._column) for one in RESOURCES)]
+            for name, node in zip(names, self._nodes, strict=True)
+        ]
+        return self._groups() + self._row(labels, columns)
+
+    def _groups(self) -> list[Line]:
+        columns: list[tuple[list[Line], int]] = [([], self.label_width + 1)]
+        for (group, cluster), nodes in groupby(self._nodes, lambda one: (one["group"], one["cluster"])):
+            title = [(GREY, f"{group or cluster} "), ready_count(self._overview, ("group", group))]
+            columns.append(([title], len(list(nodes)) * (self._column + 1) - 1))
+        return beside(columns)
+
+
+class Fleet(Grid):
+    """A list of services beside a tile for each node. Nodes with something to report come first."""
+
+    def __init__(self, search: Search, width: int) -> None:
+        super().__init__(search, width)
+        self.tiles_width = max(1, width - self.label_width - 3)
+        longest = max((cells(one["name"]) for one in self._nodes), default=0)
+        across = max(1, (self.tiles_width + 2) // (max(TILE_MIN, longest + len(" joining")) + 2))
+        self._tile_width = (self.tiles_width + 2) // across - 2
+        notable = self._notable()
+        self.node_rows: list[Row] = []
+        self._titles: dict[int, Line] = {}
+        for title, ids in (
+            ("Nodes to watch", sorted((id for id in search.nodes if id in notable), key=notable.__getitem__)),
+            ("Healthy nodes", [id for id in search.nodes if id not in notable]),
+        ):
+            self._titles[len(self.node_rows)] = [(BOLD, title), (GREY, f" {len(ids)}   figures: reserved, used")]
+            self.node_rows += [ids[start : start + across] for start in range(0, len(ids), across)]
+
+    def _notable(self) -> dict[str, int]:
+        """The rank of each node with a problem of its own (0) or of a replica (1)."""
+        ranks = {one["node"]: 1 for one in self._overview.unhealthy.values()}
+        ranks |= {id: 0 for kind, id in self._overview.attention if kind == "node"}
+        return ranks | {
+            one["id"]: 0 for one in self._nodes if one["state"] != "ready" or one["availability"] not in {"active", ""}
+        }
+
+    def draw_service(self, row: int, selected: str) -> list[Line]:
+        service = self._services[row]
+        unplaced = self._unplaced(self.search.replicas_of(("workload", service["id"])), self.label_width)
+        return self._heading(row) + self._label(service, selected) + unplaced
+
+    def draw_nodes(self, row: int, selected: str, highlight: str = "") -> list[Line]:
+        """A row of tiles, in which the replicas of the service `highlight` stand out."""
+        tiles = [(self._tile(id, id == selected, highlight), self._tile_width) for id in self.node_rows[row]]
+        title = [self._titles[row]] if row in self._titles else []
+        return [*title, *beside(tiles, gap=2), []]
+
+    def _tile(self, id: str, selected: bool, highlight: str) -> list[Line]:
+        node, width = self._overview.nodes[id], self._tile_width
+        name = [(SELECTED if selected else BOLD, node["name"]), ("", " "), node_status(self._overview, node)]
+        figures = [
+            [(GREY, f"{one.label[:3]} "), *_figures(one, node, width - 4)] for one in RESOURCES if node[one.field]
+        ]
+        return [*wrap(name, width), *figures, *glyphs(self.search.replicas_of(("node", id)), width, highlight)]
+
+
+def choose_grid(search: Search, width: int) -> Matrix | Fleet:
+    """The matrix if it fits, otherwise the fleet view."""
+    if len(search.nodes) <= MATRIX_NODES_MAX and (matrix := Matrix(search, width)).fits:
+        return matrix
+    return Fleet(search, width)
+
+
+def _figures(resource: Resource, node: Item, width: int) -> Line:
+    """The reserved and the used part of a node's resource."""
+    if not node[resource.field]:
+        return []
+    style, used = resource.used(node)
+    if width < FIGURES_WIDTH:
+        reserved_style, reserved = resource.reserved(node, percent=True)
+        return [(reserved_style, reserved.rstrip("%")), (GREY, "·"), (style, used.rstrip("%"))]
+    reserved_style, reserved = resource.reserved(node)
+    line = [(reserved_style or GREY, f"{reserved:<8} "), (style, f"{used:>3}")]
+    room = min(10, width - FIGURES_WIDTH - 2)
+    return [*line, ("", " "), resource.bar(node, room)] if room >= 3 else line
+
+
+def _tags(service: Item) -> str:
+    """The image's tag, or the old and the new tag during a rollout."""
+    images = (service["previousImage"], service["image"])
+    return " → ".join([image.partition("@")[0].rpartition("/")[2].rpartition(":")[2] for image in images if image])

@@ -1,0 +1,215 @@
+"""The client's copy of the server's overview, with indexes and search."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from copy import copy
+from dataclasses import dataclass, field
+from functools import cache, lru_cache
+from operator import itemgetter
+from typing import Any
+
+from skep.cli.output import plain
+
+Item = dict[str, Any]
+"""An object from the API. model/overview.py describes the fields."""
+Items = dict[str, Item]
+Subject = tuple[str, str]
+"""The kind and ID of an item, such as ("workload", "web")."""
+
+ATTENTIONS = ("needs-you", "under-way", "on-purpose")
+HEALTHY = frozenset({"old", "running", "completed"})
+RESOLVED_S = 20.0
+"""A resolved problem stays on the screen for this long."""
+
+
+def sanitize(item: Item) -> Item:
+    """Remove control characters from the item's texts, in place."""
+    for name, value in item.items():
+        if isinstance(value, str) and not value.isprintable():
+            item[name] = plain(value)
+    return item
+
+
+@lru_cache(maxsize=1 << 16)
+def natural(name: str) -> str:
+    """A sort key that puts web.2 before web.10. Digits inside a hash are not a number."""
+    return re.sub(r"(?<![0-9a-f])[0-9]+\b", lambda number: number[0].zfill(12), name)
+
+
+class Overview:
+    """One version of the overview, in display order. It never changes, so threads can share it."""
+
+    def __init__(self) -> None:
+        self.problems: Items = {}
+        self.clusters: Items = {}
+        self.groups: Items = {}
+        self.nodes: Items = {}
+        self.services: Items = {}
+        self.replicas: Items = {}
+        self.by_service: dict[str, Items] = {}
+        self.by_node: dict[str, Items] = {}
+        self.unhealthy: Items = {}
+        self.attention: dict[Subject, str] = {}
+        """Who acts next on the most urgent problem of each subject."""
+
+    def updated(self, message: Item) -> Overview:
+        """The version after a snapshot or a change."""
+        for name in (*_ORDERS, "replicas", "problems"):
+            for item in message[name]:
+                sanitize(item)
+        removed = message.get("removed", {})
+        new = copy(self) if "removed" in message else Overview()
+        for name, order in _ORDERS.items():
+            if message[name] or removed.get(name):
+                items = _merged(getattr(new, name), message[name], removed.get(name, ()))
+                setattr(new, name, {one["id"]: one for one in sorted(items.values(), key=order)})
+        new._update_replicas(message["replicas"], removed.get("replicas", ()))
+        new._update_problems(message["problems"], removed.get("problems", ()), message["atSeconds"])
+        return new
+
+    def _update_replicas(self, changed: list[Item], removed: Iterable[str]) -> None:
+        outdated = [self.replicas[id] for id in (*removed, *(one["id"] for one in changed)) if id in self.replicas]
+        self.by_service = _reindexed(self.by_service, "service", outdated, changed)
+        self.by_node = _reindexed(self.by_node, "node", outdated, changed)
+        unhealthy = (one for one in changed if one["state"] not in HEALTHY)
+        self.unhealthy = _merged(self.unhealthy, unhealthy, (one["id"] for one in outdated))
+        self.replicas = _merged(self.replicas, changed, removed)
+
+    def _update_problems(self, changed: list[Item], removed: Iterable[str], now_s: float) -> None:
+        resolved = [self.problems[id] | {"resolvedSeconds": now_s} for id in removed if id in self.problems]
+        shown = [one for one in _merged(self.problems, resolved + changed, ()).values() if is_shown(one, now_s)]
+        shown.sort(key=lambda one: (ATTENTIONS.index(one["attention"]), one["sinceSeconds"], one["id"]))
+        self.problems = {one["id"]: one for one in shown}
+        self.attention = {
+            subject: problem["attention"] for problem in reversed(self.unresolved()) for subject in _subjects(problem)
+        }
+
+    def unresolved(self) -> list[Item]:
+        return [one for one in self.problems.values() if "resolvedSeconds" not in one]
+
+    def problems_of(self, subject: Subject) -> list[Item]:
+        """The subject's own problems, and those that affect it."""
+        kind, id = subject
+        return [
+            one for one in self.unresolved() if subject in _subjects(one) or (kind == "node" and id in one["nodes"])
+        ]
+
+    def replicas_of(self, subject: Subject) -> list[Item]:
+        """The replicas of a workload or on a node, in no particular order."""
+        kind, id = subject
+        return list({"workload": self.by_service, "node": self.by_node}.get(kind, {}).get(id, {}).values())
+
+
+_ORDERS: dict[str, Callable[[Item], Any]] = {
+    "clusters": itemgetter("id"),
+    "groups": itemgetter("id"),
+    "nodes": lambda one: (
+        not one["cluster"],
+        one["cluster"],
+        one["role"] != "manager",
+        one["group"],
+        natural(one["name"]),
+    ),
+    "services": lambda one: (one["cluster"], natural(one["id"])),
+}
+
+
+def is_shown(problem: Item, now_s: float) -> bool:
+    """Whether the problem is unresolved, or was resolved a moment ago."""
+    return bool(now_s < problem.get("resolvedSeconds", now_s) + RESOLVED_S)
+
+
+def _subjects(problem: Item) -> list[Subject]:
+    return [(problem["kind"], problem["subject"]), *(("workload", name) for name in problem["services"])]
+
+
+def _merged(items: Items, changed: Iterable[Item], removed: Iterable[str]) -> Items:
+    items = items.copy()
+    for id in removed:
+        items.pop(id, None)
+    for one in changed:
+        items[one["id"]] = one
+    return items
+
+
+def _reindexed(index: dict[str, Items], by: str, outdated: list[Item], changed: list[Item]) -> dict[str, Items]:
+    """A new index that shares all unchanged entries with the old one."""
+    touched = {key: dict(index.get(key, {})) for key in {one[by] for one in outdated + changed}}
+    for one in outdated:
+        touched[one[by]].pop(one["id"], None)
+    for one in changed:
+        touched[one[by]][one["id"]] = one
+    return {key: replicas for key, replicas in (index | touched).items() if replicas}
+
+
+@dataclass(frozen=True)
+class State:
+    """Everything that the server has sent, and the server's current time.
+
+    While the server is unreachable, `outage` is the error and `age_s` the age of the data.
+    `descriptions` holds the output of `describe` for the open page.
+    """
+
+    overview: Overview
+    now_s: float
+    events: tuple[Item, ...] = ()
+    descriptions: Mapping[Subject, Sequence[str]] = field(default_factory=dict)
+    outage: str = ""
+    age_s: float = 0.0
+
+
+class Search:
+    """The services and nodes that match a query. Each word must occur in a replica's service or in its node."""
+
+    def __init__(self, overview: Overview, query: str) -> None:
+        self.overview, self.query = overview, query
+        self.services, self.nodes = list(overview.services), list(overview.nodes)
+        self._words = frozenset(query.casefold().split())
+        if self._words:
+            self._services = self._missing_words(overview.services, "id", "image", "previousImage", "cluster")
+            self._nodes = self._missing_words(overview.nodes, "name", "group", "address", "cluster")
+            self.services = _matches(self._services, overview.by_service, "node", self._nodes)
+            self.nodes = _matches(self._nodes, overview.by_node, "service", self._services)
+
+    def _missing_words(self, items: Items, *fields: str) -> dict[str, frozenset[str]]:
+        texts = itemgetter(*fields)
+        return {id: self._missing(" ".join(texts(item))) for id, item in items.items()}
+
+    def _missing(self, text: str) -> frozenset[str]:
+        text = text.casefold()
+        return frozenset([word for word in self._words if word not in text])
+
+    def has_problem(self, problem: Item) -> bool:
+        if not self._words:
+            return True
+        return not self._missing(f"{problem['name']} {problem['cause']} {problem['error']}").intersection(
+            *(self._services.get(id, self._words) for id in problem["services"]),
+            *(self._nodes.get(id, self._words) for id in problem["nodes"]),
+        )
+
+    def replicas_of(self, subject: Subject) -> list[Item]:
+        words, replicas = self._words, self.overview.replicas_of(subject)
+        if not words:
+            return replicas
+        return [
+            one
+            for one in replicas
+            if self._services.get(one["service"], words).isdisjoint(self._nodes.get(one["node"], words))
+        ]
+
+
+def _matches(
+    missing: dict[str, frozenset[str]], replicas: dict[str, Items], link: str, others: dict[str, frozenset[str]]
+) -> list[str]:
+    """The items that miss no word, or have a replica that links them to another item with the missing words."""
+
+    @cache
+    def others_with(words: frozenset[str]) -> set[str]:
+        return {id for id, absent in others.items() if words.isdisjoint(absent)}
+
+    def is_linked(id: str, targets: set[str]) -> bool:
+        return bool(targets) and not targets.isdisjoint(map(itemgetter(link), replicas.get(id, {}).values()))
+
+    return [id for id, words in missing.items() if not words or is_linked(id, others_with(words))]

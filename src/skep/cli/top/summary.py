@@ -1,0 +1,164 @@
+"""Draws the verdict, the totals, problems and events."""
+
+import time
+from collections.abc import Sequence
+from functools import lru_cache
+
+from skep.cli.output import cells, localised
+from skep.cli.top.state import Item, Overview, State
+from skep.cli.top.symbols import HEADINGS, RESOURCES, SIGNS, ready_count
+from skep.cli.top.text import (
+    BOLD,
+    GREEN,
+    GREY,
+    SELECTED,
+    Line,
+    beside,
+    countdown,
+    counted,
+    elapsed,
+    fit,
+    hang,
+    join,
+    spread,
+    wrap,
+)
+
+WIDE = 130
+"""From this width on, the parts of a problem stand in columns."""
+HEADING_WIDTH = max(map(len, HEADINGS.values()))
+SINCE_WIDTH = len("for 119 min")
+
+
+@lru_cache(maxsize=1)
+def verdict(overview: Overview) -> str:
+    """One sentence about all services."""
+    services = overview.services.values()
+    stale = {id for id, cluster in overview.clusters.items() if cluster["stale"]}
+    unknown = sum(one["cluster"] in stale for one in services)
+    short = sum(one["ready"] < one["desired"] and one["cluster"] not in stale for one in services)
+    total = counted(len(services), "service")
+    if short:
+        text = f"{short} of {total} {'is not at its' if short == 1 else 'are not at their'} count"
+        return f"{text}, {unknown} unknown" if unknown else text
+    if unknown:
+        return f"The state of {unknown} of {total} is unknown"
+    text = {0: "No services yet", 1: "The service is at its count"}.get(
+        len(services), f"All {total} are at their count"
+    )
+    if urgent := urgent_count(overview):
+        return f"{text}, but {counted(urgent, 'problem')} {'needs' if urgent == 1 else 'need'} you"
+    return text
+
+
+def urgent_count(overview: Overview) -> int:
+    """The number of problems that need the user."""
+    return sum(one["attention"] == "needs-you" for one in overview.unresolved())
+
+
+@lru_cache(maxsize=1)
+def totals(overview: Overview) -> list[Line]:
+    """The counts of replicas, nodes and managers, and the resources of the ready nodes."""
+    parts: list[Line] = []
+    if services := overview.services.values():
+        count = f"{sum(one['ready'] for one in services)}/{sum(one['desired'] for one in services)}"
+        parts.append([(GREY, "Replicas "), ("", count)])
+    ready = [one for one in overview.nodes.values() if one["state"] == "ready"]
+    if overview.nodes:
+        parts.append([(GREY, "Nodes "), ("", f"{len(ready)}/{len(overview.nodes)}")])
+    swarms = [one for one in overview.clusters.values() if one["managers"] and not one["stale"]]
+    if swarms:
+        weakest = min(swarms, key=lambda one: one["managersMayFail"])
+        count = f"{sum(one['managersReachable'] for one in swarms)}/{sum(one['managers'] for one in swarms)}"
+        where = f" in {weakest['id']}" if len(swarms) > 1 else ""
+        parts.append(
+            [(GREY, "Managers "), ("", count), (GREY, f", {weakest['managersMayFail'] or 'none'} may fail{where}")]
+        )
+    if sized := [one for one in ready if one["cpus"]]:
+        parts += [[(GREY, f"{resource.label} "), *resource.summary(*sized)] for resource in RESOURCES]
+    return parts
+
+
+class ProblemList:
+    """Draws problems as rows. Unless `complete`, errors and affected services take one line each."""
+
+    def __init__(self, state: State, problems: Sequence[Item], width: int, complete: bool) -> None:
+        self._state, self._problems, self._width, self._complete = state, problems, width, complete
+        self._name_width = min(36, max((cells(one["name"]) for one in problems), default=0) + 8)
+
+    def draw(self, row: int, selected: str) -> list[Line]:
+        problem = self._problems[row]
+        attention = problem["attention"]
+        is_first = not row or self._problems[row - 1]["attention"] != attention
+        heading = [[(BOLD if attention == "needs-you" else GREY, HEADINGS[attention])]] if is_first else []
+        mark = [[(GREEN, "✓") if "resolvedSeconds" in problem else SIGNS[attention]]]
+        if self._width < 60:
+            return heading + beside([(mark, 1), (self._body(problem, selected, self._width - 2), self._width - 2)])
+        width = self._width - HEADING_WIDTH - 3
+        return beside([(heading, HEADING_WIDTH), (mark, 1), (self._body(problem, selected, width), width)])
+
+    def _body(self, problem: Item, selected: str, width: int) -> list[Line]:
+        count = ready_count(self._state.overview, (problem["kind"], problem["subject"]))
+        name = [(SELECTED if selected else BOLD, problem["name"]), *([("", " "), count] if count[1] else [])]
+        if "resolvedSeconds" in problem:
+            name = fit(name, self._name_width) if self._width >= WIDE else name
+            return [[*name, (GREEN, "  resolved: "), (GREY, problem["cause"])]]
+        since = f"for {elapsed(self._state.now_s - problem['sinceSeconds'])}" if problem["sinceSeconds"] else ""
+        cause, steps = ("", localised(problem["cause"])), self._steps(problem)
+        if self._width < WIDE:
+            if width < 40:
+                lines = wrap([*name, ("", "  "), cause, (GREY, f" {since}")], width)
+            else:
+                lines = wrap([*name, ("", "  "), cause], width - SINCE_WIDTH - 1)
+                lines[0] = spread(lines[0], [(GREY, since)], width)
+            return (
+                lines + self._notes(problem, width) + (hang([(GREY, "→ ")], join(steps, ", "), width) if steps else [])
+            )
+        steps_width = width * 3 // 10
+        cause_width = width - self._name_width - SINCE_WIDTH - steps_width - 6
+        columns = [
+            (wrap(name, self._name_width), self._name_width),
+            (wrap([cause], cause_width) + self._notes(problem, cause_width), cause_width),
+            ([[(GREY, since.rjust(SINCE_WIDTH))]], SINCE_WIDTH),
+            ([line for step in steps for line in wrap(step, steps_width)], steps_width),
+        ]
+        return beside(columns, gap=2)
+
+    def _steps(self, problem: Item) -> list[Line]:
+        """The next automatic steps. Without any, the user's command comes next."""
+        steps = []
+        for field, style, prefix in (("next", "", ""), ("then", GREY, "then ")):
+            if problem[field]:
+                at_s = problem[f"{field}AtSeconds"]
+                is_timed = at_s and not self._state.outage
+                when = [(f"{style} {BOLD}", f" {countdown(at_s, self._state.now_s)}")] if is_timed else []
+                steps.append([(style, prefix + problem[field]), *when])
+        if not steps and problem["command"] and not self._complete:
+            return [[(GREY, "run: "), ("", problem["command"])]]
+        return steps
+
+    def _notes(self, problem: Item, width: int) -> list[Line]:
+        overview = self._state.overview
+        services = [id for id in problem["services"] if ("workload", id) != (problem["kind"], problem["subject"])]
+        affected = ", ".join(f"{id} {ready_count(overview, ('workload', id))[1]}".rstrip() for id in services)
+        label = f"affects {len(services)} services: " if len(services) > 3 else "affects "
+        notes = [("", GREY, problem["error"]), (label, GREY, affected)]
+        if not self._complete:
+            return [fit([(style, label + text)], width) for label, style, text in notes if text]
+        nodes = [overview.nodes[id]["name"] for id in problem["nodes"] if id in overview.nodes]
+        notes += [
+            ("on ", GREY, ", ".join(name for name in nodes if name != problem["name"])),
+            ("", "", problem["advice"]),
+            ("run: ", BOLD, problem["command"]),
+        ]
+        return [line for label, style, text in notes if text for line in wrap([(GREY, label), (style, text)], width)]
+
+
+def event_parts(event: Item, now_s: float, selected: bool = False) -> tuple[Line, Line]:
+    """The time and key of an event, and its message. Events older than a day show their date."""
+    when = time.strftime(
+        "%H:%M:%S" if now_s - event["atSeconds"] < 86400 else "%b %d  ", time.localtime(event["atSeconds"])
+    )
+    return [(SELECTED if selected else GREY, when), (GREY, f"  {event['key']:<18}  ")], [
+        ("", localised(event["message"]))
+    ]

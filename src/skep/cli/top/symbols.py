@@ -1,0 +1,121 @@
+"""Glyphs, counts and resource figures. A shape shows a state, and a colour shows who acts next."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import groupby
+from operator import itemgetter
+
+from skep.cli.top.state import Item, Overview, Subject
+from skep.cli.top.text import AMBER, BLUE, BOLD, GREEN, GREY, RED, Line, Span, amount, counted, flow
+
+GLYPHS = {
+    "dead": (RED, "✖"),
+    "missing": (RED, "⊘"),
+    "unhealthy": (f"{AMBER} {BOLD}", "!"),
+    "unknown": (GREY, "?"),
+    "waiting": (BLUE, "◌"),
+    "starting": (BLUE, "◧"),
+    "old": (GREEN, "□"),
+    "running": (GREEN, "■"),
+    "completed": (GREY, "✓"),
+}
+"""The states of replicas, worst first."""
+SIGNS = {"needs-you": (RED, "▲"), "under-way": (BLUE, "◷"), "on-purpose": (GREY, "‖")}
+HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose"}
+
+GLYPH_LINES_MAX = 4
+"""If replicas need more lines, they are counted by state."""
+HIGH_PERCENT = 85
+
+
+def glyph(state: str) -> Span:
+    """The glyph of a replica's state."""
+    return GLYPHS.get(state, GLYPHS["unknown"])
+
+
+def glyphs(replicas: Sequence[Item], width: int, highlight: str = "") -> list[Line]:
+    """One glyph for each replica. Replicas of the service `highlight` are inverted."""
+    spans = []
+    for replica in sorted(replicas, key=itemgetter("id")):
+        style, shape = glyph(replica["state"])
+        spans.append((f"{style} reverse" if replica["service"] == highlight else style, shape))
+    if len(spans) > width * GLYPH_LINES_MAX:
+        return flow(([(style, f"{shape}×{count}")] for (style, shape), count in Counter(spans).items()), width, " ")
+    return [
+        [(style, shape * len(list(run))) for (style, shape), run in groupby(spans[start : start + width])]
+        for start in range(0, len(spans), max(1, width))
+    ]
+
+
+def sign(overview: Overview, subject: Subject) -> Span:
+    """The sign of the subject's most urgent problem, or a space."""
+    return SIGNS.get(overview.attention.get(subject, ""), (GREY, " "))
+
+
+def ready_count(overview: Overview, subject: Subject) -> Span:
+    """`5/6` for a workload or group, otherwise an empty text."""
+    kind, id = subject
+    item = {"workload": overview.services, "group": overview.groups}.get(kind, {}).get(id)
+    if item is None:
+        return "", ""
+    colour, _ = sign(overview, subject)
+    return f"{colour} {BOLD}" if subject in overview.attention else colour, f"{item['ready']}/{item['desired']}"
+
+
+def node_status(overview: Overview, node: Item) -> Span:
+    """The most important word about a node, if there is any."""
+    word = node["state"] if node["state"] != "ready" else node["availability"]
+    if word in {"active", ""}:
+        return GREY, "leader" if node["leader"] else ""
+    colour, _ = sign(overview, ("node", node["id"]))
+    return f"{colour} {BOLD}", word
+
+
+@dataclass(frozen=True)
+class Resource:
+    """CPU or memory of one or more nodes. `field` is the name of the total in the API."""
+
+    label: str
+    field: str
+    unit: str
+    unit_size: int
+
+    def reserved(self, *nodes: Item, percent: bool = False) -> Span:
+        """`1.5/4`, or a percentage. `-` if the total is unknown."""
+        field = f"{self.field}Reserved"
+        part, total = sum([one[field] for one in nodes]), sum([one[self.field] for one in nodes])
+        style, text = _percent(part, total)
+        if percent or not total:
+            return style, text
+        return style, f"{amount(part / self.unit_size)}/{amount(total / self.unit_size)}{self.unit}"
+
+    def measured(self, *nodes: Item) -> list[Item]:
+        field = f"{self.field}Used"
+        return [one for one in nodes if one[field] is not None]
+
+    def used(self, *nodes: Item) -> Span:
+        """The percentage in use on the measured nodes, or `-`."""
+        field, measured = f"{self.field}Used", self.measured(*nodes)
+        return _percent(sum([one[field] for one in measured]), sum([one[self.field] for one in measured]))
+
+    def bar(self, node: Item, width: int) -> Span:
+        share = (node[f"{self.field}Used"] or 0) / (node[self.field] or 1)
+        return self.used(node)[0] or GREY, "━" * round(min(1, share) * width)
+
+    def summary(self, *nodes: Item) -> Line:
+        line = [self.reserved(*nodes), (GREY, " reserved")]
+        if measured := len(self.measured(*nodes)):
+            scope = f" on {counted(measured, 'node')}" if measured < len(nodes) else ""
+            line += [(GREY, ", "), self.used(*nodes), (GREY, f" used{scope}")]
+        return line
+
+
+RESOURCES = (Resource("CPU", "cpus", "", 1), Resource("Memory", "memory", "G", 1 << 30))
+
+
+def _percent(part: float, total: float) -> Span:
+    if not total:
+        return GREY, "-"
+    percent = round(100 * part / total)
+    return f"{AMBER} {BOLD}" if percent >= HIGH_PERCENT else "", f"{percent}%"

@@ -1,0 +1,157 @@
+"""Sample overviews, built from the server's own types."""
+
+from dataclasses import replace
+from typing import Any
+
+from skep.api.schemas import answer
+from skep.model.overview import (
+    Attention,
+    ClusterSummary,
+    GroupSummary,
+    NodeState,
+    NodeSummary,
+    Overview,
+    OverviewChange,
+    ProblemView,
+    ReplicaState,
+    ReplicaSummary,
+    ServiceSummary,
+)
+from skep.model.state import Event
+
+NOW_S = 1_795_329_000.0
+GIB = 1 << 30
+EMPTY = Overview("1", NOW_S)
+EVENTS = (
+    Event(1, NOW_S - 4440, "cluster/prod", "Drained", "ops drained wkr-3: kernel update"),
+    Event(2, NOW_S - 720, "workload/checkout", "Applied", "generation 21 applied by ci: new payment form"),
+    Event(3, NOW_S - 96, "group/workers", "MachineLost", "wkr-5 is lost"),
+)
+PROBLEMS = (
+    ProblemView(
+        "workload/checkout",
+        Attention.NEEDS_YOU,
+        "workload",
+        "checkout",
+        "checkout",
+        "ImagePullFailed",
+        "release 21 cannot pull its image",
+        error="manifest for registry.example/shop/checkout:2.8.0 not found: manifest unknown",
+        since_s=NOW_S - 720,
+        next="pull again",
+        next_at_s=NOW_S + 78,
+        then="roll back",
+        then_at_s=NOW_S + 1080,
+        advice="push the image or correct its name",
+        command="skep workload rollback checkout",
+        services=("checkout",),
+        nodes=("wkr-2",),
+    ),
+    ProblemView(
+        "node/wkr-5",
+        Attention.UNDER_WAY,
+        "node",
+        "wkr-5",
+        "wkr-5",
+        "MachineLost",
+        "machine lost",
+        since_s=NOW_S - 96,
+        next="replace the machine",
+        next_at_s=NOW_S + 24,
+        services=("api", "files"),
+        nodes=("wkr-5",),
+    ),
+    ProblemView(
+        "node/wkr-3",
+        Attention.ON_PURPOSE,
+        "node",
+        "wkr-3",
+        "wkr-3",
+        "Drained",
+        "drained by ops: kernel update",
+        since_s=NOW_S - 4440,
+        command="skep activate wkr-3",
+        nodes=("wkr-3",),
+    ),
+)
+
+
+def as_json(view: object) -> Any:
+    """The view as the API sends it."""
+    return answer(type(view)).model_validate(view).model_dump(mode="json", by_alias=True)
+
+
+def change(**lists: Any) -> OverviewChange:
+    return OverviewChange("2", NOW_S, **lists)
+
+
+def node(number: int, role: str = "worker") -> NodeSummary:
+    name = f"{'wkr' if role == 'worker' else 'mgr'}-{number}"
+    return NodeSummary(
+        name,
+        name,
+        NodeState.READY,
+        "prod",
+        f"{role}s",
+        address=f"10.{int(role == 'worker')}.{number // 250}.{number % 250}",
+        role=role,
+        leader=name == "mgr-2",
+        availability="active",
+        cpus=4,
+        cpus_reserved=number % 6 / 2,
+        cpus_used=number * 7 % 30 / 10,
+        memory=16 * GIB,
+        memory_reserved=number * 3 % 13 * GIB,
+        memory_used=(3 + number * 3 % 13) * GIB,
+    )
+
+
+def service(name: str, count: int) -> ServiceSummary:
+    return ServiceSummary(
+        name, "prod", f"registry.example/shop/{name}:{len(name)}.{count}.0", "replicated", count, count, 1
+    )
+
+
+def healthy(workers: int = 5, more_services: int = 0, replicas_each: int = 25) -> Overview:
+    """Three managers, and a shop with 25 replicas."""
+    nodes = (*(node(n, "manager") for n in (1, 2, 3)), *(node(n + 1) for n in range(workers)))
+    hosts = [one.id for one in nodes if one.id not in {"wkr-3", "wkr-5"}]
+    counts = {"api": 6, "checkout": 5, "files": 2, "gateway": 3, "postgres": 1, "web": 8}
+    counts |= {f"worker-{n + 1}": replicas_each for n in range(more_services)}
+    slots = [(name, slot + 1) for name, count in counts.items() for slot in range(count)]
+    return replace(
+        EMPTY,
+        clusters=(ClusterSummary("prod", "swarm", 3, 3, 1, NOW_S),),
+        groups=(
+            GroupSummary("managers", "prod", "manager", 3, 3),
+            GroupSummary("workers", "prod", "worker", workers, workers),
+        ),
+        nodes=nodes,
+        services=tuple(service(name, count) for name, count in counts.items()),
+        replicas=tuple(
+            ReplicaSummary(f"{name}.{slot}", name, hosts[n % len(hosts)], ReplicaState.RUNNING, NOW_S - 9000)
+            for n, (name, slot) in enumerate(slots)
+        ),
+    )
+
+
+def troubled(workers: int = 5, more_services: int = 0, replicas_each: int = 25) -> Overview:
+    """The same with a stuck release, a lost machine and a drained node."""
+    base = healthy(workers, more_services, replicas_each)
+    changes: dict[str, dict[str, Any]] = {
+        "workers": {"ready": workers - 1},
+        "wkr-3": {"availability": "drain", "cpus_reserved": 0, "memory_reserved": 0, "cpus_used": 0, "memory_used": 0},
+        "wkr-5": {"state": NodeState.LOST, "cpus": 0, "memory": 0, "cpus_used": None, "memory_used": None},
+        "api": {"ready": 5},
+        "api.4": {"state": ReplicaState.STARTING},
+        "files": {"ready": 1},
+        "files.2": {"state": ReplicaState.WAITING, "node": "", "error": "no suitable node"},
+        "checkout": {"ready": 4, "previous_image": "shop/checkout:2.7.4", "image": "shop/checkout:2.8.0"},
+        "checkout.5": {"state": ReplicaState.MISSING, "error": PROBLEMS[0].error},
+        **{f"checkout.{slot}": {"state": ReplicaState.OLD} for slot in range(1, 5)},
+    }
+    lists = {
+        name: tuple(replace(one, **changes[one.id]) if one.id in changes else one for one in getattr(base, name))
+        for name in ("groups", "nodes", "services", "replicas")
+    }
+    return replace(base, problems=PROBLEMS, **lists)
