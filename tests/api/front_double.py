@@ -7,7 +7,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
 from skep.api.control_plane_api import ImageName, Info
+from skep.controller.overview.feed import Feed
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
+from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
@@ -80,6 +82,7 @@ class FrontDouble:
         self.shown = {Key.parse(view.key): view for view in views}
         self.script: deque[tuple[KeyView, ...]] = deque()
         self.error: Exception | None = None
+        self.feed = Feed("e")
         self.asked_by: list[str] = []
         self.reasons: list[str] = []
         self.conditions: list[int | None] = []
@@ -222,6 +225,14 @@ class FrontDouble:
 
     def _since(self, since: int, key: str) -> Iterator[Event]:
         return (event for event in self.log if event.seq > since and key in ("", event.key))
+
+    async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
+        self._ask()
+        await self.feed.wait(since, wait_s)
+        return self.feed.since(since, 100.0)
+
+    async def problems(self) -> tuple[ProblemView, ...]:
+        return self.feed.since("", 100.0).problems
 
     async def clusters(self) -> tuple[ClusterView, ...]:
         self._ask()

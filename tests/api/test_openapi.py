@@ -21,8 +21,8 @@ from tests.api.unix_adapter import UnixAdapter
 from tests.api.whole import LateFront, WholeFront
 
 schema = schemathesis.openapi.from_dict(create_api(FrontDouble()).openapi())
-# A stream never ends; test_event_stream.py reads it.
-finite = schema.exclude(operation_id="stream_events")
+# Streams never end, and have tests of their own.
+finite = schema.exclude(operation_id_regex="^stream_")
 
 
 # Whether a text is a spec can't be told by a schema.

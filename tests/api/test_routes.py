@@ -419,6 +419,8 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/clusters/{name}/recover",
         "/v1/events",
         "/v1/events/stream",
+        "/v1/overview",
+        "/v1/overview/stream",
         "/v1/images/{which}",
         *(f"/v1/{kind}{rest}" for kind in ("groups", "workloads") for rest in KEY_PATHS),
         "/submit",

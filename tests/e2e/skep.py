@@ -135,8 +135,12 @@ class Skep:
             time.sleep(POLL_S)
 
     def last_event(self) -> int:
-        """The number of the newest event: the same as before when nothing was done."""
-        return max((event["seq"] for event in self.read("events")), default=0)
+        """The number of the newest event: the same as before when nothing was done.
+
+        Events about problems do not count. They are delayed, so they may belong to an earlier test.
+        """
+        acts = (event for event in self.read("events") if event["reason"] not in ("UnderWay", "Resolved"))
+        return max((event["seq"] for event in acts), default=0)
 
     def last_words(self) -> str:
         """The end of the log, for a failure's message."""

@@ -70,7 +70,8 @@ class Simulation:
     """A world and the store that outlives controllers. `core` is the one that runs now, if any.
 
     `static` are the clusters of the settings; a controller that begins reads them. `plugins` are those of the one that
-    began last, `more` other instance plugins that it has.
+    began last, `more` other instance plugins that it has. `overview` is off by default, because its reads would draw
+    faults and so change the meaning of every seed.
     """
 
     world: World
@@ -80,6 +81,7 @@ class Simulation:
     core: ControlPlane | None = None
     ending: set[str] = field(default_factory=set)
     static: tuple[StaticCluster, ...] = ()
+    overview: bool = False
     more: dict[str, InstancePlugin] = field(default_factory=dict)
     plugins: PluginRegistry = field(default_factory=lambda: PluginRegistry({}, {}))
 
@@ -112,7 +114,7 @@ class Simulation:
             clusters=clusters,
             wakeups=wakeups,
         )
-        return ControlPlane(ports, Options())
+        return ControlPlane(ports, Options(overview=self.overview))
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[ControlPlane]:

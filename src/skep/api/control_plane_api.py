@@ -8,6 +8,7 @@ from typing import Any, Literal, Protocol, TypeVar
 from fastapi import Request
 
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
+from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Event
 from skep.model.views import (
@@ -117,6 +118,13 @@ class ControlPlaneApi(Protocol):
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         """The events after number `since`, oldest first, optionally of one key. Waits up to `wait_s` for the first."""
+
+    async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
+        """An OverviewChange after the version `since`, or a snapshot if that is unknown. Waits up to `wait_s` for a
+        change."""
+
+    async def problems(self) -> tuple[ProblemView, ...]:
+        """The current problems, most urgent first."""
 
     async def clusters(self) -> tuple[ClusterView, ...]:
         """The last known state of all clusters, whether configured in the settings or formed by manager groups."""

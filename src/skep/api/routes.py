@@ -16,6 +16,7 @@ from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, proble
 from skep.api.events import SEQ_MAX, stream_router
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
+from skep.api.overview import json_array, overview_router
 from skep.api.schemas import (
     ApplyBody,
     CheckBody,
@@ -33,6 +34,7 @@ from skep.api.schemas import (
 )
 from skep.api.server import BodyLimit
 from skep.model.errors import Fault, InvalidError, NotReadyError
+from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Event
 from skep.model.views import (
@@ -223,11 +225,12 @@ WAIT_S_MAX = 60.0
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The server's identity, and a snapshot of all groups and workloads."""
+    """The server's identity, and a snapshot of all groups, workloads and problems."""
 
     server: Info
     groups: tuple[KeyView, ...]
     workloads: tuple[KeyView, ...]
+    problems: tuple[ProblemView, ...]
 
 
 def _json(*parts: bytes) -> Response:
@@ -259,6 +262,7 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     app.include_router(_status_router(front, listing), prefix="/v1")
     app.include_router(_clusters_router(front), prefix="/v1/clusters", tags=["clusters"])
     app.include_router(stream_router(front), prefix="/v1")
+    app.include_router(overview_router(front), prefix="/v1")
     for kind in Kind:
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
@@ -313,7 +317,8 @@ def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
         listed = await front.listed(None, fresh)
         groups, workloads = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
         server = answer(Info).model_validate(front.info()).model_dump_json(by_alias=True).encode()
-        return _json(b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b"}")
+        last = b',"problems":%b}' % await json_array(await front.problems())
+        return _json(b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, last)
 
     @router.get("/clusters", response_model=answers(ClusterView), operation_id="clusters")
     async def clusters() -> tuple[ClusterView, ...]:

@@ -7,11 +7,11 @@ import time
 import skep
 from skep.blocking_http import quoted
 from skep.cli import tables
-from skep.cli.output import Failure, NoServer, Table, emit, flush, is_utf8, moment, plain, say, show
+from skep.cli.output import Failure, NoServer, Table, age, emit, flush, is_utf8, moment, plain, say, show, soon
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
     from typing import Any
 
     from skep.cli.client import Client
@@ -249,6 +249,8 @@ IMAGE_S = 900.0
 def status(client: Client, form: str) -> None:
     """Show the status of all groups and workloads.
 
+    Problems follow the table, sorted by who acts next, each with its cause and its next step.
+
     With -o wide, also lists all machines. To list the containers of a workload, use `skep workload describe`.
 
     \b
@@ -266,11 +268,50 @@ def _status_lines(found: View, wide: bool) -> list[str]:
     views = [*found["groups"], *found["workloads"]]
     engine = server["engine"] or "none on this host"
     head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", ""]
+    problems = _problem_lines(found.get("problems", ()), wide)  # an older server reports none
     if not views:
-        return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`."]
+        return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems]
     lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]
     members = tables.members(views)
-    return [*lines, "", *show(members)] if wide and members.rows else lines
+    return [*lines, "", *show(members), *problems] if wide and members.rows else lines + problems
+
+
+HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose"}
+
+SHOWN = 10
+"""Problems under each heading, and services of each problem, unless the output is wide."""
+
+
+def _problem_lines(problems: Sequence[View], wide: bool) -> list[str]:
+    lines, limit = [], None if wide else SHOWN
+    for attention, heading in HEADINGS.items():
+        if found := [problem for problem in problems if problem["attention"] == attention]:
+            lines += ["", f"{heading}:", *(line for problem in found[:limit] for line in _problem(problem, limit))]
+            if limit and len(found) > limit:
+                lines.append(f"  and {len(found) - limit} more: skep status -o wide")
+    return lines
+
+
+def _problem(problem: View, limit: int | None) -> list[str]:
+    now_s = time.time()
+    services = [] if problem["kind"] == "workload" else problem["services"]
+    more = f" and {len(services) - limit} more" if limit and len(services) > limit else ""
+    is_yours = problem["attention"] != "under-way"
+    pairs = (
+        ("Detail", problem["error"]),
+        ("Affects", ", ".join(services[:limit]) + more),
+        ("Next", _step(problem["next"], problem["nextAtSeconds"], now_s)),
+        ("Then", _step(problem["then"], problem["thenAtSeconds"], now_s)),
+        ("To do", problem["advice"] if is_yours else ""),
+        ("Command", problem["command"] if is_yours else ""),
+    )
+    lasted = age(max(0.0, now_s - problem["sinceSeconds"]))
+    title = plain(f"{problem['kind']}/{problem['name']}: {problem['cause']} (for {lasted})")
+    return [f"  {title}", *(f"    {name + ':':<9}{plain(value)}" for name, value in pairs if value)]
+
+
+def _step(text: str, at_s: float, now_s: float) -> str:
+    return f"{text} {soon(at_s - now_s, at_s)}" if at_s > now_s else text
 
 
 def version(client: Client, form: str) -> None:

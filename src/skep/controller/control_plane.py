@@ -25,6 +25,9 @@ from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.group_readiness import GroupReadiness, KeyState
 from skep.controller.machine_groups import GroupBackend
 from skep.controller.node_engines import NodeAccess, NodeEngines, Replicas
+from skep.controller.overview.monitor import Monitor
+from skep.controller.overview.objects import ObjectState
+from skep.controller.overview.readers import Sources
 from skep.controller.ownership import OwnerProbes
 from skep.controller.preview import EffectPredictor, Preview
 from skep.controller.quorum_recovery import Recovery
@@ -37,6 +40,7 @@ from skep.controller.views import ViewCache, after_losses, described, formed_vie
 from skep.controller.worker import WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
+from skep.model.overview import Overview, ProblemView
 from skep.model.plan import NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import ClusterState, Event, Limits, Record, Role
@@ -68,6 +72,7 @@ class Options:
     burst: concurrent creates or destroys in a group whose machines run elsewhere and join no Swarm (W8).
     classic_age_s: maximum age of a classic Swarm manager's cache.
     own_machine: logical ID of the machine that skep runs on.
+    overview: keep the overview up to date, and record its problems as events.
     """
 
     controller: str = "skep"
@@ -80,6 +85,7 @@ class Options:
     burst: int = BURST_MAX
     classic_age_s: float = CLASSIC_AGE_S
     own_machine: str = ""
+    overview: bool = True
     limits: Limits = field(default_factory=Limits)
 
 
@@ -127,7 +133,7 @@ class ControlPlane:
             self._event_log,
             world.clock,
             lambda: f"{world.rng.getrandbits(64):016x}",
-            world.wakeups.wake,
+            self._spec_changed,
             self._awaits_apply,
             self._safety,
             ConflictCheck(self._catalog, self._topology, world.plugins, world.static),
@@ -142,6 +148,11 @@ class ControlPlane:
         self.node_engines = NodeEngines(
             self._catalog, world.plugins, world.static, world.engines, world.node_access, self._seen, self._seen_fresh
         )
+        sources = Sources(world.clusters, world.static, self.node_engines.of_node, world.clock, options.resync_s)
+        self._monitor = Monitor(
+            sources, self._view_cache.changes, self._event_log, self._object_state, self._seen, world.wakeups.wake
+        )
+        world.wakeups.listeners.append(self._monitor.cluster_changed)
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
@@ -155,11 +166,14 @@ class ControlPlane:
         await self._world.clusters.begin(term)
         await self._event_log.load()
         records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
-        await records.recall({d.key for d in await self._catalog.list()})
+        keys = [document.key for document in await self._catalog.list()]
+        await records.recall(set(keys))
         self._records = records
         try:
             async with asyncio.TaskGroup() as group:
                 self._start_workers(group, records)
+                if self._options.overview:
+                    group.create_task(self._monitor.run(keys), name="overview")
                 self.ready.set()
         finally:
             self.ready.clear()
@@ -247,6 +261,10 @@ class ControlPlane:
             options.classic_age_s,
         )
         return WorkloadBackend(self._topology, world.static, services, containers)
+
+    def _spec_changed(self, key: Key) -> None:
+        self._view_cache.changes.add(key)
+        self._world.wakeups.wake(key)
 
     def _keys_on(self, cluster: str) -> tuple[Key, ...]:
         return tuple(key for reconciler in self._reconcilers.values() for key in reconciler.keys_on(cluster))
@@ -452,6 +470,22 @@ class ControlPlane:
         while not (found := self._event_log.since(since, key)) and clock.monotonic_s() < deadline_s:
             await clock.sleep(0.1)
         return found
+
+    # --- Overview
+
+    async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
+        self._require_records()
+        return await self._monitor.overview(since, wait_s)
+
+    async def problems(self) -> tuple[ProblemView, ...]:
+        return await self._monitor.problems()
+
+    async def _object_state(self, key: Key) -> ObjectState | None:
+        document = await self._catalog.get(key)
+        if document is None:
+            return None
+        listed = await self._view_cache.listed([document], self._world.clock.monotonic_s())
+        return ObjectState(document, await self._record(key), self._seen(key), listed.views[0])
 
     # --- Clusters
 

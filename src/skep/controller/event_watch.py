@@ -27,11 +27,13 @@ log = structlog.get_logger()
 class Wakeups:
     """Forwards wake-ups to the controllers. Ignores them while none is running: a start wakes every key anyway.
 
-    `changed` is set when any cluster changes. A waiter must clear it before reading the clusters.
+    `changed` is set when any cluster changes. A waiter must clear it before reading the clusters. `listeners` are
+    called with the name of each cluster that is woken.
     """
 
     def __init__(self) -> None:
         self.changed = asyncio.Event()
+        self.listeners: list[Callable[[str], None]] = []
         self._wake: Callable[[Key], None] = _ignore_wake
         self._keys_on: Callable[[str], tuple[Key, ...]] = _no_keys
 
@@ -45,6 +47,8 @@ class Wakeups:
         self._wake(key)
 
     def wake_cluster(self, cluster: str) -> None:
+        for listener in self.listeners:
+            listener(cluster)
         for key in self._keys_on(cluster):
             self._wake(key)
 

@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
+from typing import Literal
 
 import structlog
 
@@ -119,6 +120,20 @@ class Actions:
 # --- Failed rollouts
 
 
+def failure_response(document: SpecDocument, record: Record, desired: Desired) -> Literal["", "pause", "rollback"]:
+    """Return skep's response if this rollout fails.
+
+    A failed rollback is paused. So is a rollout with no revision to roll back to (W47).
+    """
+    if record.settled == document.generation:
+        return ""
+    spec = settled_spec(document, record)
+    is_new = spec is not None and (spec != document.spec or has_tag_moved(record))
+    if desired.in_place and spec is not None and not is_new and not is_automatic(document):
+        return ""
+    return "rollback" if desired.limits.failure_action == "rollback" and is_new else "pause"
+
+
 class FailedRollouts:
     """Rolls back or pauses a failed rollout (W46, W47).
 
@@ -130,18 +145,13 @@ class FailedRollouts:
         self._catalog, self._records, self._event_log, self._clock = catalog, records, event_log, clock
 
     async def answer(self, document: SpecDocument, record: Record, desired: Desired, why: str) -> bool:
-        """Handle the failure. Returns True if the spec changed, so that the key needs another reconcile.
-
-        A failed rollback is paused. So is a rollout with no revision to roll back to (W47).
-        """
-        if record.settled == document.generation:
+        """Handle the failure. Returns True if the spec changed, so that the key needs another reconcile."""
+        response = failure_response(document, record, desired)
+        if not response:
             return False
         spec, failed = settled_spec(document, record), f"generation {document.generation} failed: {why}"
-        is_new = spec is not None and (spec != document.spec or has_tag_moved(record))
-        if desired.in_place and spec is not None and not is_new and not is_automatic(document):
-            return False
         try:
-            if desired.limits.failure_action == "rollback" and spec is not None and is_new:
+            if response == "rollback" and spec is not None:
                 await self._roll_back(document, spec, failed)
             else:
                 await self._pause(document, record, desired, failed)
@@ -468,7 +478,7 @@ class Reconciler:
         return replace(
             record,
             observed_generation=desired.generation,
-            conditions=conditions(desired, observed, ledger, plan, record.conditions, wall_s, now_s),
+            conditions=conditions(desired, observed, ledger, plan, record.conditions, wall_s, now_s, record.settled),
             ledger=ledger,
             begun=record.begun if desired.withheld or any(m.canary for m in observed.members) else desired.generation,
             settled=desired.generation if done else record.settled,

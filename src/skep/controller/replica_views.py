@@ -219,7 +219,7 @@ _NEXT = {
 async def with_tasks(view: KeyView, actuator: ServiceActuator, now: Now) -> KeyView:
     """Add a row for each live task, and for each replica whose last task has no successor."""
     nodes = await _nodes(actuator.workload)
-    shown = _TaskRows(view, actuator.workload, nodes, now).rows(_by_place(actuator.tasks))
+    shown = _TaskRows(view, actuator.workload, nodes, now).rows(tasks_by_replica(actuator.tasks))
     running = [t for t in actuator.tasks if t.runs]
     return replace(view, members=tuple(shown), endpoints=_endpoints(actuator.workload, running, nodes))
 
@@ -233,7 +233,7 @@ async def _nodes(workload: Workload) -> Mapping[str, Node]:
         return {}
 
 
-def _by_place(tasks: Sequence[Task]) -> Mapping[tuple[int, str], Sequence[Task]]:
+def tasks_by_replica(tasks: Sequence[Task]) -> Mapping[tuple[int, str], Sequence[Task]]:
     """Group tasks by replica, oldest first. A global service has no slots, so its tasks are grouped by node."""
     found: dict[tuple[int, str], list[Task]] = {}
     for task in sorted(tasks, key=lambda t: (t.created_s, t.id)):

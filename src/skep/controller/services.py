@@ -391,7 +391,7 @@ class ServiceBackend:
 
 
 class ServiceActuator:
-    """Implements ports.Actuator for one workload. `tasks` holds the last observation, for status views."""
+    """Implements ports.Actuator for one workload. `tasks` and `template` are as last observed, for status views."""
 
     def __init__(
         self,
@@ -409,6 +409,7 @@ class ServiceActuator:
         self._canary: Service | None = None
         self._expects_canary = False
         self.tasks: tuple[Task, ...] = ()
+        self.template = ""
 
     async def observe(self, desired: Desired) -> Observed:
         workload = self._workload
@@ -439,7 +440,7 @@ class ServiceActuator:
         nodes = await engine.nodes() if needs_nodes else ()
         interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
         needs_undo = found is not None and not interrupted and await self._needs_undo(engine, found, tasks)
-        self.tasks = tuple(tasks)
+        self.tasks, self.template = tuple(tasks), found.template if found else ""
         if found is None:
             return Observed()
         last = workload.last_complete

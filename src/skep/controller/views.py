@@ -199,6 +199,34 @@ class _Entry:
     at_s: float | None = None
 
 
+class Changes:
+    """Collects changed keys for the overview, and sets `due` after `delay_s`. Collects nothing until that is set.
+
+    `rechecked` are the keys whose reconcile found nothing new. Both dicts are ordered sets.
+    """
+
+    def __init__(self) -> None:
+        self.keys: dict[Key, None] = {}
+        self.rechecked: dict[Key, None] = {}
+        self.delay_s: float | None = None
+        self.due = asyncio.Event()
+        self._scheduled = False
+
+    def add(self, key: Key, *, rechecked: bool = False) -> None:
+        if self.delay_s is not None:
+            (self.rechecked if rechecked else self.keys)[key] = None
+            self.schedule()
+
+    def schedule(self) -> None:
+        if self.delay_s is not None and not self._scheduled:
+            self._scheduled = True
+            asyncio.get_running_loop().call_later(self.delay_s, self._set_due)
+
+    def _set_due(self) -> None:
+        self._scheduled = False
+        self.due.set()
+
+
 class ViewCache:
     """Caches status views, which are polled often and change rarely.
 
@@ -207,16 +235,19 @@ class ViewCache:
 
     def __init__(self, make: Callable[[SpecDocument], Awaitable[tuple[KeyView, float | None]]]) -> None:
         self._make = make
+        self.changes = Changes()
         self._entries: dict[Key, _Entry] = {}
         self._by_document: dict[int, _Entry] = {}
 
     def changed(self, key: Key) -> None:
         """Invalidate the key's view."""
+        self.changes.add(key)
         if entry := self._entries.get(key):
             entry.made = False
 
     def looked(self, key: Key, now_s: float) -> None:
         """Record a reconcile without changes, and count down the time until the object is stable (W54)."""
+        self.changes.add(key, rechecked=True)
         if entry := self._entries.get(key):
             if entry.view and entry.view.unproven_s and entry.at_s is not None:
                 left_s = entry.view.unproven_s - (now_s - entry.at_s)
@@ -225,6 +256,10 @@ class ViewCache:
 
     def gone(self, key: Key) -> None:
         """Remove the key's view."""
+        self.changes.add(key)
+        self._evict(key)
+
+    def _evict(self, key: Key) -> None:
         if entry := self._entries.pop(key, None):
             del self._by_document[id(entry.document)]
 
@@ -245,7 +280,7 @@ class ViewCache:
         )
 
     def _entry(self, document: SpecDocument) -> _Entry:
-        self.gone(document.key)
+        self._evict(document.key)
         entry = self._entries[document.key] = self._by_document[id(document)] = _Entry(document)
         return entry
 

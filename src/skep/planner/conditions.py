@@ -116,13 +116,14 @@ def conditions(
     before: Iterable[Condition],
     wall_s: float,
     now_s: float = 0.0,
+    settled: int = 0,
 ) -> tuple[Condition, ...]:
     """The current conditions. A condition keeps its `since_s` from `before` unless its status has changed.
 
-    `now_s` is the same moment as `wall_s`, on the planner's clock.
+    `now_s` is the same moment as `wall_s`, on the planner's clock. `settled` is the last rolled-out generation.
     """
     census = take(desired, observed, ledger)
-    stated = [_available(census, plan), _progressing(desired, census, plan), *_failures(desired, ledger)]
+    stated = [_available(census, plan), _progressing(desired, census, plan, settled), *_failures(desired, ledger)]
     stated += _from_notes(plan, wall_s - now_s)
     if HEALTH in observed.silent and not any(c.type is ConditionType.UNREACHABLE for c in stated):
         told = observed.why or next((m.detail for m in observed.members if m.detail), "health is unknown")
@@ -159,7 +160,7 @@ def _available(census: Census, plan: Plan) -> Condition:
     return Condition(ConditionType.AVAILABLE, enough, reason, f"{ready} of {wanted}")
 
 
-def _progressing(desired: Desired, census: Census, plan: Plan) -> Condition:
+def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> Condition:
     refused = next((n for n in plan.notes if n.kind in _FINAL), None)
     if refused is not None:
         return Condition(ConditionType.PROGRESSING, False, refused.kind.value, explain_note(refused, desired.key.name))
@@ -167,7 +168,7 @@ def _progressing(desired: Desired, census: Census, plan: Plan) -> Condition:
         return Condition(ConditionType.PROGRESSING, True, "Complete")
     if desired.undone and not _was_complete(desired, census.ledger):
         return Condition(ConditionType.PROGRESSING, False, ConditionType.ROLLED_BACK.value, desired.undone)
-    reason = "Removing" if desired.removed else "Updating"
+    reason = "Removing" if desired.removed else "Repairing" if settled == desired.generation else "Updating"
     sick = [m.detail for m in census.staying if not m.healthy and m.detail]
     return Condition(ConditionType.PROGRESSING, True, reason, sick[0] if sick else "")
 

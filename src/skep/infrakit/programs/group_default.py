@@ -112,7 +112,7 @@ def main(
 
 
 def _options(poll_s: float, parallel: int) -> Options:
-    return replace(Options(), poll_s=poll_s, burst=parallel, limits=replace(Limits(), parallel=parallel))
+    return replace(Options(overview=False), poll_s=poll_s, burst=parallel, limits=replace(Limits(), parallel=parallel))
 
 
 def _world(store: Store, plugins: Plugins, clock: Clock) -> Dependencies:

@@ -1,0 +1,1 @@
+"""Keeps the overview up to date. `monitor.py` connects the parts."""

@@ -1,0 +1,281 @@
+"""Keeps the overview and its problems up to date, for all watchers at once and for the event log.
+
+An update summarises only the objects that have changed. It uses the last reconciles and the last readings of the
+clusters, so it never waits for an engine.
+"""
+
+import asyncio
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import TypeVar
+
+import structlog
+
+from skep.controller.overview.feed import Feed
+from skep.controller.overview.nodes import cluster_nodes, cluster_summary, group_nodes
+from skep.controller.overview.objects import DOWN, ObjectState, ObjectSummary, summarise, tasks_of
+from skep.controller.overview.problem_events import ProblemEvents
+from skep.controller.overview.readers import ClusterReader, RunningTasks, Sources
+from skep.controller.reconciler import LastReconcile
+from skep.controller.replica_views import Now
+from skep.controller.repository import EventLog
+from skep.controller.views import Changes
+from skep.model.errors import SkepError
+from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
+from skep.model.spec import Key, Kind
+from skep.model.state import Role
+from skep.planner.problems import Causes, Incident, NodeFacts, aged, by_urgency, node_problem
+
+log = structlog.get_logger()
+
+WATCHED_DELAY_S, UNWATCHED_DELAY_S = 0.05, 1.0
+"""How long changes are collected before an update."""
+
+TICK_S = 1.0
+"""Interval of updates while time alone can change a problem or end a watch."""
+
+WATCH_S = 15.0
+"""A request for the overview counts as watching for this long."""
+
+FIRST_READING_S = 0.5
+"""How long the first watcher waits for the reservations."""
+
+SLICE_S = 0.004
+"""An update yields to the event loop after this much work."""
+
+T = TypeVar("T")
+
+
+class Monitor:
+    """`state_of` returns None for an object that is gone. `wake` schedules a reconcile."""
+
+    def __init__(
+        self,
+        sources: Sources,
+        changes: Changes,
+        event_log: EventLog,
+        state_of: Callable[[Key], Awaitable[ObjectState | None]],
+        seen: Callable[[Key], LastReconcile | None],
+        wake: Callable[[Key], None],
+    ) -> None:
+        self._sources, self._changes, self._event_log, self._clock = sources, changes, event_log, sources.clock
+        self._state_of, self._seen, self._wake = state_of, seen, wake
+        self._feed, self._events = Feed(f"{int(self._clock.wall_s() * 1000):x}"), ProblemEvents()
+        self._updating = asyncio.Lock()
+        self._watched_until_s = -math.inf
+        self._readers: dict[str, ClusterReader] = {}
+        self._readings: object = None
+        self._groups: dict[Key, ObjectState] = {}
+        self._objects: dict[Key, ObjectSummary] = {}
+        self._troubled: dict[Key, ObjectSummary] = {}
+        self._clusters: list[ClusterSummary] = []
+        self._nodes: dict[str, NodeSummary] = {}
+        self._node_problems: list[Incident] = []
+        self._incidents: list[Incident] = []
+        self._problems: dict[str, ProblemView] = {}
+
+    # --- Requests
+
+    async def problems(self) -> tuple[ProblemView, ...]:
+        """Return the current problems, most urgent first."""
+        if self._changes.keys or self._updating.locked():
+            await self._update()
+        return by_urgency(self._problems.values())
+
+    async def overview(self, since: str, wait_s: float) -> Overview:
+        """Return the changes after the version `since`, or else a snapshot. Waits up to `wait_s` for a change."""
+        was_watched = self._is_watched()
+        self._watched_until_s = max(self._watched_until_s, self._clock.monotonic_s() + wait_s + WATCH_S)
+        if not was_watched:
+            self._apply_watch()
+            self._changes.due.set()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(FIRST_READING_S):
+                    for reader in list(self._readers.values()):
+                        await reader.complete.wait()
+        if not was_watched or not since:
+            await self._update()
+        await self._feed.wait(since, wait_s)
+        return self._feed.since(since, self._clock.wall_s())
+
+    def _is_watched(self) -> bool:
+        return self._clock.monotonic_s() < self._watched_until_s
+
+    def _apply_watch(self) -> None:
+        self._changes.delay_s = WATCHED_DELAY_S if self._is_watched() else UNWATCHED_DELAY_S
+        for reader in self._readers.values():
+            reader.set_watched(self._is_watched())
+
+    # --- Background work
+
+    async def run(self, keys: Iterable[Key]) -> None:
+        """Start with the existing `keys`, and update after each change. A failure must not stop the controller."""
+        self._changes.keys.update(dict.fromkeys(keys))
+        async with asyncio.TaskGroup() as group:
+            tasks: dict[str, asyncio.Task[None]] = {}
+            while True:
+                self._changes.due.clear()
+                began_s, was_watched = self._clock.monotonic_s(), self._is_watched()
+                try:
+                    await self._follow_clusters(group, tasks)
+                    await self._check_unchanged()
+                    await self._update()
+                    await self._record_events()
+                except SkepError as error:
+                    log.warning("cannot update the overview", error=str(error))
+                except Exception:
+                    log.exception("updating the overview failed with an unexpected error")
+                await self._clock.sleep(min(TICK_S, self._clock.monotonic_s() - began_s))
+                is_moving = any(p.attention is Attention.UNDER_WAY for p in self._problems.values())
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(TICK_S if was_watched or is_moving or self._events.pending else None):
+                        await self._changes.due.wait()
+
+    async def _follow_clusters(self, group: asyncio.TaskGroup, tasks: dict[str, asyncio.Task[None]]) -> None:
+        """Keep one reader running for each cluster."""
+        names = await self._sources.clusters.names()
+        for name in tasks.keys() - names:
+            tasks.pop(name).cancel()
+            del self._readers[name]
+        for name in names:
+            if name not in tasks:
+                self._readers[name] = ClusterReader(name, self._sources, self._changes.schedule, self._wake_outdated)
+                tasks[name] = group.create_task(self._readers[name].run(), name=f"read {name}")
+        self._apply_watch()
+
+    def cluster_changed(self, name: str) -> None:
+        """Read a cluster again, after an event about its nodes or engines."""
+        if name in self._readers:
+            self._readers[name].read_soon()
+        self._changes.schedule()
+
+    async def _wake_outdated(self, cluster: str, running: RunningTasks) -> None:
+        """Reconcile the services whose tasks have changed, instead of waiting for the resync."""
+        async for key, summary in self._paced(list(self._objects.items())):
+            if summary.cluster == cluster and (tasks := tasks_of(self._seen(key))):
+                known = {task.id for task in tasks if task.runs}
+                if known != running.get(tasks[0].service_id, set()):
+                    self._wake(key)
+
+    async def _check_unchanged(self) -> None:
+        """A reconcile that found the same counts may have found other tasks."""
+        keys, self._changes.rechecked = self._changes.rechecked, {}
+        async for key in self._paced(keys):
+            if summary := self._objects.get(key):
+                tasks = tasks_of(self._seen(key))
+                if summary.symptom or tasks != summary.tasks:
+                    self._changes.keys[key] = None
+                summary.tasks = tasks
+
+    async def _record_events(self) -> None:
+        groups = {incident.node.id: incident.node.group for incident in self._incidents}
+        if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):
+            for event in events:
+                self._event_log.say(event.key, event.reason, event.message)
+            await self._event_log.flush()
+
+    async def _paced(self, items: Iterable[T]) -> AsyncIterator[T]:
+        """Iterate, and let other tasks run after each slice of work."""
+        until_s = self._clock.monotonic_s() + SLICE_S
+        for item in items:
+            yield item
+            if self._clock.monotonic_s() >= until_s:
+                await asyncio.sleep(0)
+                until_s = self._clock.monotonic_s() + SLICE_S
+
+    # --- Updates
+
+    async def _update(self) -> None:
+        """Publish a new version. A key stays queued until its turn, so a cancelled request loses no change."""
+        async with self._updating:
+            names = await self._sources.clusters.names()
+            for key in [key for key in self._changes.keys if key.kind is Kind.GROUP]:
+                await self._update_object(key, names)
+            await self._update_nodes()
+            async for key in self._paced([key for key in self._changes.keys if key.kind is Kind.WORKLOAD]):
+                await self._update_object(key, names)
+            await self._update_problems()
+            self._feed.publish()
+
+    def _now(self) -> Now:
+        return Now(self._clock.monotonic_s(), self._clock.wall_s())
+
+    async def _update_object(self, key: Key, clusters: tuple[str, ...]) -> None:
+        del self._changes.keys[key]
+        try:
+            state = await self._state_of(key)
+        except (SkepError, asyncio.CancelledError):
+            self._changes.keys[key] = None
+            raise
+        old, new = self._objects.get(key) or ObjectSummary(), ObjectSummary()
+        if state is not None:
+            new = summarise(state, old, self._nodes, state.view.cluster in clusters, self._now())
+        _put(self._objects, key, new if state else None)
+        _put(self._troubled, key, new if new.symptom or new.side_problems else None)
+        if key.kind is Kind.GROUP:
+            _put(self._groups, key, state)
+            self._readings = None
+        self._feed.stage("groups", old.groups, new.groups)
+        self._feed.stage("services", old.services, new.services)
+        self._feed.stage("replicas", old.replicas, new.replicas)
+
+    async def _update_nodes(self) -> None:
+        readers = list(self._readers.values())
+        readings = [(r.name, r.kind, r.sight, r.nodes, r.reserved, r.used) for r in readers]
+        if readings != self._readings:
+            facts = await self._node_facts(readers)
+            nodes = {id: one.node for id, one in facts.items()}
+            await self._queue_services_on({id for id, _, _ in _appearance(nodes) ^ _appearance(self._nodes)})
+            self._feed.stage("nodes", self._nodes.values(), nodes.values())
+            self._node_problems = [Incident(f.node, problem) for f in facts.values() if (problem := node_problem(f))]
+            self._nodes, self._readings = nodes, readings
+        clusters = [cluster_summary(reader, self._nodes) for reader in readers]
+        self._feed.stage("clusters", self._clusters, clusters)
+        self._clusters = clusters
+
+    async def _node_facts(self, readers: Iterable[ClusterReader]) -> dict[str, NodeFacts]:
+        facts: dict[str, NodeFacts] = {}
+        before: dict[str, list[NodeSummary]] = {}
+        for node in self._nodes.values():
+            before.setdefault(node.group, []).append(node)
+        for reader in readers:
+            async for one in self._paced(cluster_nodes(reader, self._sources.static, self._now())):
+                facts[one.node.id] = one
+        for key, group in self._groups.items():
+            async for one in self._paced(group_nodes(group, facts, before.get(key.name, ()), self._now())):
+                facts[one.node.id] = one
+        return facts
+
+    async def _queue_services_on(self, nodes: set[str]) -> None:
+        async for key, summary in self._paced(self._objects.items() if nodes else ()):
+            if any(replica.node in nodes for replica in summary.replicas):
+                self._changes.keys[key] = None
+
+    async def _update_problems(self) -> None:
+        wall_s = self._clock.wall_s()
+        deleted = {g.view.cluster for g in self._groups.values() if g.view.removed and g.view.role == Role.MANAGER}
+        outages = [cluster for cluster in self._clusters if cluster.stale and cluster.id not in deleted]
+        earlier = [one for one in self._incidents if one.node.cluster in ("", *self._readers)]
+        causes = Causes(outages, self._node_problems, earlier, wall_s)
+        found: list[ProblemView] = []
+        async for summary in self._paced(sorted(self._troubled.values(), key=lambda summary: not summary.groups)):
+            found += summary.side_problems
+            if summary.symptom:
+                causes.add(summary.symptom)
+        found += causes.problems()
+        problems = {p.id: aged(p, self._problems.get(p.id), wall_s) async for p in self._paced(found)}
+        self._feed.stage("problems", self._problems.values(), problems.values())
+        self._problems, self._incidents = problems, causes.incidents()
+
+
+def _put(values: dict[Key, T], key: Key, value: T | None) -> None:
+    if value is None:
+        values.pop(key, None)
+    else:
+        values[key] = value
+
+
+def _appearance(nodes: Mapping[str, NodeSummary]) -> set[tuple[str, str, bool]]:
+    """The facts about nodes that affect the names and states of their replicas."""
+    return {(node.id, node.name, node.state in DOWN) for node in nodes.values()}

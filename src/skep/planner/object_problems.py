@@ -1,0 +1,269 @@
+"""Derives the problems of one group or workload from its conditions, notes and ledger.
+
+An object that is not ready has exactly one main problem, whose ID is the object's key. `problems.py` then merges it
+into the problem of a node or cluster, if that is the cause.
+"""
+
+import math
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from skep.model.overview import Attention, ProblemView
+from skep.model.plan import Note
+from skep.model.spec import Kind
+from skep.model.state import Condition, ConditionType
+from skep.model.views import KeyView
+
+AT_ONCE, NEVER = 0.0, math.inf
+RETRYING_S = 60.0
+"""Failures and outages need a user after this long. Elections, restarts and brief network faults are over by then."""
+WAITING_S = 600.0
+"""Waits and repairs need a user after this long, which is the default progress deadline."""
+
+NAMES_SHOWN = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An automatic step and its wall time, or 0 if it has no set time."""
+
+    text: str = ""
+    at_s: float = 0.0
+
+
+NO_STEP = Step()
+
+
+@dataclass(frozen=True, slots=True)
+class Shortfall:
+    """A replica or machine that is not running as it should. `origin` is the node on which it last ran."""
+
+    name: str
+    node: str = ""
+    origin: str = ""
+    step: Step = NO_STEP
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectFacts:
+    """The inputs for one object. All times are wall times.
+
+    changed_s, paused_s: when its spec was last changed, and when it was paused.
+    retry_s: the next retry of a failed action.
+    deadline: skep's response if the rollout makes no more progress.
+    blocked: only a user can end its hold.
+    stable: all members have been healthy for long enough to end a crash loop.
+    """
+
+    view: KeyView
+    notes: tuple[Note, ...] = ()
+    shortfalls: tuple[Shortfall, ...] = ()
+    changed_s: float = 0.0
+    paused_s: float = 0.0
+    retry_s: float = 0.0
+    deadline: Step = NO_STEP
+    blocked: bool = False
+    stable: bool = False
+    can_roll_back: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Rule:
+    """The texts for a reason. The problem needs a user once it has lasted for `patience_s`.
+
+    `next` is the next step, or empty if there is none. None takes it from the members.
+    """
+
+    patience_s: float
+    cause: str
+    advice: str = ""
+    command: str = "skep {kind} describe {name}"
+    next: str | None = None
+
+
+_RETRY, _UNDO = "skep {kind} retry {name}", "skep {kind} {undo} {name}"
+_LOGS, _CLUSTERS = "skep workload logs {name}", "skep cluster ls"
+_WHEN_IT_RESPONDS = "skep continues when it gets a response"
+_FIX_AND_RETRY = "Fix the cause, then retry or apply a new spec."
+_FIX_RELEASE = "Apply a corrected spec, or {undo_words}."
+
+_FAILED_ACTIONS = {
+    f"Failed{action}": Rule(
+        RETRYING_S, f"cannot {action.lower()} a {{member}}", "Fix the error. A retry skips the back-off.", _RETRY
+    )
+    for action in ("Create", "Start", "Stop", "Update", "Delete", "Adopt")
+}
+
+RULES = {
+    "SpecUnreadable": Rule(AT_ONCE, "the stored spec is unreadable", "Apply its file again.", "skep apply -f FILE", ""),
+    "LookFailed": Rule(RETRYING_S, "its state cannot be read", "Fix the error.", next="skep retries"),
+    "Pending": Rule(WAITING_S, "generation {generation} is not reconciled yet", next="skep reconciles it"),
+    "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
+    "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
+    "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation} failed", _FIX_RELEASE, _UNDO, ""),
+    "Failed": Rule(AT_ONCE, "the job failed", _FIX_AND_RETRY, _LOGS, ""),
+    "RetriesExhausted": Rule(AT_ONCE, "no restart attempts are left", _FIX_AND_RETRY, _LOGS, ""),
+    "NameConflict": Rule(AT_ONCE, "the name is taken", "Rename it, or remove or adopt the other object."),
+    "PartitionSuspected": Rule(
+        AT_ONCE, "most engines are unreachable", "Check the network of skep's host.", _CLUSTERS, _WHEN_IT_RESPONDS
+    ),
+    "ImagePullFailed": Rule(AT_ONCE, "cannot pull image {image}", "Push the image, or fix its name or the login."),
+    "CrashLooping": Rule(AT_ONCE, "containers keep exiting", "Read their output, and fix the cause.", _LOGS),
+    "Unplaceable": Rule(
+        AT_ONCE, "no node fits {short}", "Add a node, or change Constraints, Resources, Ports or Count."
+    ),
+    **_FAILED_ACTIONS,
+    "RemediationRestricted": Rule(
+        AT_ONCE, "too many machines are unhealthy, so none is replaced", "Look for a common cause.", next=""
+    ),
+    "SourceSilent": Rule(
+        RETRYING_S, "an engine or plugin is unreachable", "Check that it is running.", next=_WHEN_IT_RESPONDS
+    ),
+    "Unreachable": Rule(
+        RETRYING_S, "the health of its machines is unknown", "Check its flavor and Swarm.", next=_WHEN_IT_RESPONDS
+    ),
+    "ProgressDeadlineExceeded": Rule(AT_ONCE, "the rollout has stalled", _FIX_RELEASE, _UNDO),
+    "WaitingForQuorum": Rule(WAITING_S, "waiting for the managers' quorum", "Bring back any missing managers."),
+    "Held": Rule(WAITING_S, "on hold", next="skep continues when the cause is gone"),
+    "NotReady": Rule(WAITING_S, "waiting to continue"),
+    "RolledBack": Rule(WAITING_S, "rolling back a failed release", command="skep {kind} history {name}"),
+    "Removing": Rule(NEVER, "being deleted"),
+    "Running": Rule(NEVER, "the job is running", command=_LOGS),
+    "Repairing": Rule(WAITING_S, "{repair}"),
+    "Updating": Rule(NEVER, "rolling out generation {generation}", command="skep wait {kind}/{name}"),
+}
+"""The reasons for a main problem. The first one that applies is taken, so causes come before their symptoms."""
+
+SIDE_RULES = {
+    "Paused": Rule(
+        NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
+    ),
+    "RollFailed": Rule(
+        AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
+    ),
+    "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
+}
+"""Problems that even a ready object can have. Their IDs end with the reason."""
+
+
+def object_problems(facts: ObjectFacts) -> tuple[ProblemView, ...]:
+    """Return the object's problems, the main one first. `since_s` is 0 where only the caller can know it."""
+    view = facts.view
+    stated = {_reason(condition): condition for condition in view.conditions}
+    reason = _main_reason(facts, stated)
+    main = [_problem(facts, reason, RULES[reason], stated.get(reason))] if reason else []
+    return (*main, *(replace(p, id=f"{p.id}/{p.reason}", nodes=()) for p in _side_problems(facts, stated, reason)))
+
+
+def _reason(condition: Condition) -> str:
+    return "NameConflict" if condition.type is ConditionType.NAME_CONFLICT else condition.reason
+
+
+def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
+    view = facts.view
+    if view.converged:
+        return "CrashLooping" if "CrashLooping" in stated and not facts.stable else ""
+    reasons = set(stated)
+    if view.observed_generation < view.generation or view.observed_age_s < 0:
+        reasons.add("Pending")
+    if view.given_up:
+        reasons.add("RolloutFailed")
+    if view.paused and "Paused" in stated:
+        fallback = "Repairing" if view.ready < view.desired else ""
+    else:
+        fallback = "Removing" if view.removed else "Updating"
+    return next((reason for reason in RULES if reason in reasons), fallback)
+
+
+def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:
+    if facts.view.paused and not facts.view.given_up:
+        paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
+        waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
+        yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
+    for reason in ("RollFailed", "LeftAlone"):
+        if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
+            yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
+
+
+def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition | None) -> ProblemView:
+    view, words = facts.view, _words(facts)
+    step = _next_step(facts, reason) if rule.next is None else Step(rule.next)
+    then = facts.deadline if rule.next is None else NO_STEP
+    step, then = (step, then) if step.text else (then, NO_STEP)
+    needs_user = rule.patience_s == AT_ONCE or (reason == "Held" and facts.blocked)
+    return ProblemView(
+        id=view.key,
+        attention=Attention.NEEDS_YOU if needs_user else Attention.UNDER_WAY,
+        kind=view.kind,
+        subject=view.name,
+        name=view.name,
+        reason=reason,
+        cause=rule.cause.format_map(words),
+        cluster=view.cluster,
+        error=_error(facts, reason, condition),
+        since_s=_since_s(facts, reason, condition),
+        next=step.text,
+        next_at_s=step.at_s,
+        then=then.text,
+        then_at_s=then.at_s,
+        advice=rule.advice.format_map(words),
+        command=rule.command.format_map(words),
+        services=(view.name,) if view.kind == Kind.WORKLOAD else (),
+        nodes=tuple(sorted({one.node for one in facts.shortfalls if one.node})),
+    )
+
+
+def _words(facts: ObjectFacts) -> dict[str, object]:
+    """The values for the placeholders of a rule."""
+    view = facts.view
+    member = "machine" if view.kind == Kind.GROUP else "replica"
+    short = listing([one.name for one in facts.shortfalls])
+    return {
+        "kind": view.kind,
+        "name": view.name,
+        "image": view.image,
+        "generation": view.generation,
+        "paused": view.paused,
+        "member": member,
+        "short": short or f"a {member}",
+        "repair": f"restoring {short}" if short else f"{member}s are being moved, updated or removed",
+        "undo": "rollback" if facts.can_roll_back else "retry",
+        "undo_words": "roll back" if facts.can_roll_back else "retry",
+    }
+
+
+def listing(names: list[str]) -> str:
+    """Name the first few, and count the rest: `web.1, web.2, web.3 and 4 more`."""
+    more = len(names) - NAMES_SHOWN
+    return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+
+
+def soonest(steps: list[Step]) -> Step:
+    """Return the earliest step with a time, or else the first step."""
+    return min((step for step in steps if step.text), key=lambda step: step.at_s or math.inf, default=NO_STEP)
+
+
+def _next_step(facts: ObjectFacts, reason: str) -> Step:
+    if reason in _FAILED_ACTIONS or reason == "NameConflict":
+        return Step("skep retries", facts.retry_s)
+    return soonest([*map(Step, facts.view.doing[:1]), *(one.step for one in facts.shortfalls)])
+
+
+def _error(facts: ObjectFacts, reason: str, condition: Condition | None) -> str:
+    if reason == "RolloutFailed":
+        return f"paused {facts.view.paused}"
+    if condition is None or reason in ("Repairing", "Updating", "Removing", "Running"):
+        return next((one.error for one in facts.shortfalls if one.error), "")
+    return next((note.detail for note in facts.notes if note.kind == reason), condition.message)
+
+
+def _since_s(facts: ObjectFacts, reason: str, condition: Condition | None) -> float:
+    """Progressing stays true from one change to the next, so its time does not say when a change began."""
+    if reason in ("Paused", "RolloutFailed"):
+        return facts.paused_s
+    if reason == "Repairing":
+        return next((c.since_s for c in facts.view.conditions if c.reason == "MinimumReplicasUnavailable"), 0.0)
+    if reason in ("Updating", "Removing"):
+        return facts.changed_s
+    return condition.since_s if condition else 0.0
