@@ -30,24 +30,24 @@ class EventStream:
         self.last_id = ""
         self._client, self._path, self._timeout_s, self._parse = client, path, timeout_s, parse
         self._connection: socket | None = None
-        self._closed = False
+        self.closed = False
 
     def __iter__(self) -> Iterator[tuple[str, Any]]:
         self._connection = connection = socket(AF_UNIX, SOCK_STREAM)
         connection.settimeout(self._timeout_s)
         try:
             self._client.connect(connection)
-            if not self._closed:
+            if not self.closed:
                 yield from self._read(connection)
         except (OSError, ValueError) as error:
-            if not self._closed:
+            if not self.closed:
                 raise self._client.failure(error, self._timeout_s) from error
         finally:
             connection.close()
 
     def close(self) -> None:
         """End the iteration without an error. Another thread may call this."""
-        self._closed = True
+        self.closed = True
         try:
             if self._connection is not None:
                 self._connection.shutdown(SHUT_RDWR)

@@ -1,0 +1,235 @@
+"""`skep workload logs`, and the last output of a failed container for `describe` and `--wait`."""
+
+from __future__ import annotations
+
+import sys
+import time
+from itertools import groupby
+
+from skep.blocking_http import write_json
+from skep.cli.event_stream import EventStream
+from skep.cli.output import INDENT, Failure, Refusal, cut, is_colourful, moment, plain, printing
+from skep.cli.resources import path_of
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+    from typing import Any, TextIO
+
+    from skep.cli.client import Client
+
+    Line = Mapping[str, str]
+
+RECONNECT_S = 0.5
+RECONNECTS_MAX = 20
+"""Consecutive attempts to resume without --follow. With --follow, there is no limit."""
+
+
+def logs(
+    client: Client,
+    name: str,
+    follow: bool,
+    since: tuple[int, float | None],
+    tail: int | None,
+    timestamps: bool,
+    no_prefix: bool,
+    form: str,
+) -> int:
+    """Show the output of a workload's containers.
+
+    Merges the output of all replicas on all nodes by time, including containers that have exited. NAME is a workload,
+    or one replica such as web.3. Each line goes to stdout or stderr, as in its container. With -o json, prints one
+    object per line to stdout.
+
+    If some output cannot be read, prints the rest, names the missing replicas and exits 1. For skep's own decisions,
+    use `skep logs`.
+
+    \b
+    Examples:
+      skep workload logs web
+      skep workload logs web --follow --tail 20
+      skep workload logs web.3 --since 10m --timestamps
+      skep workload logs web --no-prefix 2>&1 | grep ERROR
+    """
+    at_ns, ago_s = since
+    since_ns = max(0, at_ns if ago_s is None else time.time_ns() - int(ago_s * 1e9))
+    query = f"follow={int(follow)}&since={since_ns // 10**9}.{since_ns % 10**9:09d}"
+    query += "" if tail is None else f"&tail={tail}"
+    stream = EventStream(client, f"{path_of('workload', name.removeprefix('workload/'))}/logs?{query}")
+    printer, code = _Printer(prefix=not no_prefix, timestamps=timestamps), 0
+    if follow:
+        _close_with_stdout(stream)
+    for kind, data in _resuming(stream, follow):
+        if kind == "sources":
+            printer.add_sources(data)
+        elif kind == "lines" and form == "json":
+            _write(sys.stdout, [write_json(line) for line in data])
+        elif kind == "lines":
+            printer.print(data)
+        elif kind == "warning":
+            names = f" of {', '.join(data['replicas'])}" if data["replicas"] else ""
+            _notify(f"output{names} may be missing: {data['message']}")
+            code = 1
+    return code
+
+
+def parse_time_ns(text: str) -> int:
+    """Parse a Unix time, or a date with an optional time and zone. The default zone is local. Raises ValueError."""
+    import re  # noqa: PLC0415 - slow to import
+    from datetime import datetime  # noqa: PLC0415
+
+    if unix := re.fullmatch(r"([0-9]{1,10})(?:\.([0-9]{1,9}))?", text):
+        seconds, fraction = int(unix[1]), unix[2]
+    elif date := re.fullmatch(r"(\d{4}-\d\d-\d\d)(?:[T ]([\d:]+)(?:\.(\d{1,9}))?)?(Z|[+-]\d\d:\d\d)?", text):
+        day, clock, fraction, zone = date.groups("")
+        seconds = int(datetime.fromisoformat(f"{day}T{clock or '00'}{zone}").timestamp())
+    else:
+        raise ValueError(text)
+    return seconds * 10**9 + int((fraction or "").ljust(9, "0"))
+
+
+def _close_with_stdout(stream: EventStream) -> None:
+    """Close the stream when the reader of stdout exits. Otherwise `| head` would wait for the next line."""
+    import select  # noqa: PLC0415 - only --follow needs them
+    import threading  # noqa: PLC0415
+
+    def watch() -> None:
+        poller = select.poll()
+        poller.register(sys.stdout, select.POLLERR)
+        poller.poll()
+        stream.close()
+
+    if not sys.stdout.seekable():
+        threading.Thread(target=watch, daemon=True).start()
+
+
+def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
+    """Yield the events up to `end`. Once the stream has started, reconnect whenever it breaks."""
+    started, failures = False, 0
+    while True:
+        try:
+            for kind, data in stream:
+                if failures > 1:
+                    _notify("reconnected")
+                if kind == "end":
+                    return
+                started, failures = True, 0 if kind == "lines" else min(failures, 1)
+                yield kind, data
+            if stream.closed:
+                raise BrokenPipeError
+            raise Failure("the server stopped before the end of the output")
+        except Failure as error:
+            is_permanent = isinstance(error, Refusal) and error.status < 500
+            if not started or stream.closed or is_permanent or (failures >= RECONNECTS_MAX and not follow):
+                raise
+            failures += 1
+            if failures == 2:  # the first attempt is silent: the server disconnects a reader that pauses, like `less`
+                _notify("lost the connection to the server; reconnecting")
+            time.sleep(RECONNECT_S)
+
+
+def _notify(message: str) -> None:
+    _write(sys.stderr, [f"skep: {plain(message)}"])
+
+
+def _write(file: TextIO, lines: Sequence[str]) -> None:
+    printing(lambda: file.writelines(f"{line}\n" for line in lines))
+    printing(file.flush)
+
+
+# --- Formatting
+
+PALETTE = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
+"""ANSI colours of replicas. Red is left out, because it would suggest an error."""
+RESET = "\x1b[0m"
+
+_CONTROLS = (
+    r"(?P<colour>\x1b\[[0-9;:]*m)"
+    r"|\x1b\[[0-?]*[ -/]*[@-~]"  # cursor movement and other control sequences
+    r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)"  # window title, clipboard and links
+    r"|[\x00-\x08\x0a-\x1f\x7f-\x9f]"
+)
+
+
+def without_controls(text: str, keep_colours: bool = False) -> str:
+    """Remove escape sequences and control characters except tabs, so that a container cannot control the terminal."""
+    if text.isprintable():
+        return text
+    import re  # noqa: PLC0415 - slow to import
+
+    text = re.sub(_CONTROLS, r"\g<colour>" if keep_colours else "", text.rstrip("\r").replace("\r", " "))
+    return text + RESET if "\x1b" in text else text
+
+
+class _Printer:
+    """Prints lines as `web.3@node | text`. Text for a pipe or a file is not changed."""
+
+    def __init__(self, prefix: bool, timestamps: bool) -> None:
+        self._prefix, self._timestamps = prefix, timestamps
+        self._labels: dict[tuple[str, str], str] = {}
+        self._colours: dict[str, int] = {}
+        self._width = 0
+
+    def add_sources(self, sources: Sequence[Line]) -> None:
+        """Give each new replica a colour, and make room for its label."""
+        for source in sources:
+            replica, node = source["replica"], source["node"]
+            if (replica, node) not in self._labels:
+                label = plain(replica if replica.endswith(f".{node}") else f"{replica}@{node}")
+                self._labels[replica, node], self._width = label, max(self._width, len(label))
+                self._colours.setdefault(replica, PALETTE[len(self._colours) % len(PALETTE)])
+
+    def print(self, lines: Sequence[Line]) -> None:
+        self.add_sources(lines)
+        for stream, group in groupby(lines, lambda line: line["stream"]):
+            file = sys.stderr if stream == "stderr" else sys.stdout
+            terminal = file.isatty()
+            colour = terminal and is_colourful()
+            _write(file, [self._format(line, terminal, colour) for line in group])
+
+    def _format(self, line: Line, terminal: bool, colour: bool) -> str:
+        text = without_controls(line["text"], colour) if terminal else line["text"]
+        if self._timestamps:
+            text = f"{line['time']} {text}"
+        if not self._prefix:
+            return text
+        prefix = f"{self._labels[line['replica'], line['node']]:<{self._width}} |"
+        return f"\x1b[{self._colours[line['replica']]}m{prefix}{RESET} {text}" if colour else f"{prefix} {text}"
+
+
+# --- The last output of a failed container
+
+LAST_LINES = 10
+LAST_LINE_WIDTH = 500
+LAST_LINES_TIMEOUT_S = 3.0
+"""The output only adds to a report, so an unreachable node must not hold that report up."""
+
+
+def last_output(client: Client, workload: str) -> list[str]:
+    """A paragraph with the last lines of the container that failed last. Empty if there are none, or on any error."""
+    path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}"
+    try:
+        events = list(EventStream(client, path, LAST_LINES_TIMEOUT_S))
+    except Failure:
+        return []
+    lines = [line for kind, data in events if kind == "lines" for line in data]
+    if not lines:
+        return []
+    replica, node, id = (plain(lines[-1][field]) for field in ("replica", "node", "id"))
+    written = moment(parse_time_ns(lines[-1]["time"]) // 10**9)
+    return [
+        "",
+        f"Last output of the failed container of {replica} on {node} ({written}):",
+        *(INDENT + cut(without_controls(line["text"]).expandtabs(), LAST_LINE_WIDTH) for line in lines),
+        *([f"To see all of it, run `skep workload logs {workload}.{id}`."] if id else []),
+    ]
+
+
+def last_outputs(client: Client, workloads: Sequence[str]) -> Iterator[str]:
+    """The `last_output` of each workload. When the time is up, names the command for the remaining ones."""
+    deadline_s = time.monotonic() + LAST_LINES_TIMEOUT_S
+    for workload in workloads:
+        if time.monotonic() < deadline_s:
+            yield from last_output(client, workload)
+        else:
+            yield f"For the output of {workload}, run `skep workload logs {workload}`."

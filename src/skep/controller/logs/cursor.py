@@ -1,0 +1,67 @@
+"""Positions in the logs of containers, and the cursor that carries them to the client and back.
+
+The cursor has a position for each container, so resuming never compares the clocks of two nodes and needs no state
+on the server.
+"""
+
+import hashlib
+from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Mapping
+
+import msgspec
+
+from skep.model.errors import Fault, InvalidError
+from skep.model.logs import LogLine
+
+Mark = tuple[int, int]
+"""The time of the last line that was read, and the number of lines read with exactly that time."""
+
+START: Mark = (0, 0)
+
+
+class Position(msgspec.Struct, array_like=True, omit_defaults=True):
+    """A position in one log. `finished`: the container has exited, and its log was read to the end.
+
+    Each stream has its own mark, because an engine may store a line of stdout after a later line of stderr.
+    """
+
+    finished: bool = False
+    stdout: Mark = START
+    stderr: Mark = START
+
+    @classmethod
+    def before(cls, time_ns: int) -> "Position":
+        """The position before all lines of this time."""
+        return cls(stdout=(time_ns, 0), stderr=(time_ns, 0))
+
+    def mark(self, line: LogLine) -> Mark:
+        """The mark of the line's stream."""
+        return self.stderr if line.stderr else self.stdout
+
+    def advance(self, line: LogLine) -> Mark:
+        """Move past the line, and return the new mark of its stream."""
+        time_ns, count = self.mark(line)
+        mark = line.time_ns, count + 1 if line.time_ns == time_ns else 1
+        if line.stderr:
+            self.stderr = mark
+        else:
+            self.stdout = mark
+        return mark
+
+
+def cursor_key(container: str) -> bytes:
+    """A short hash of a container's ID. A cursor must fit into an HTTP header."""
+    return hashlib.blake2s(container.encode(), digest_size=6).digest()
+
+
+def encode_cursor(positions: Mapping[bytes, Position | None]) -> str:
+    """Encode positions by `cursor_key`. None stands for a container whose tail has not been located yet."""
+    return urlsafe_b64encode(msgspec.msgpack.encode(positions)).decode().rstrip("=")
+
+
+def decode_cursor(cursor: str) -> dict[bytes, Position | None]:
+    """Reverse `encode_cursor`. Raises InvalidError."""
+    try:
+        return msgspec.msgpack.decode(urlsafe_b64decode(cursor + "=="), type=dict[bytes, Position | None])
+    except (ValueError, RecursionError, msgspec.MsgspecError) as error:
+        raise InvalidError([Fault("must be the ID of an event of this stream", "Last-Event-ID")]) from error

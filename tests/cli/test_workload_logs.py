@@ -1,0 +1,174 @@
+"""`skep workload logs` and its route, and the last output in `describe` and `--wait`."""
+
+import json
+import os
+import pty
+import signal
+import subprocess
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from skep.cli import workload_logs
+from skep.cli.client import Client
+from skep.cli.commands import log_start
+from skep.cli.event_stream import EventStream
+from skep.cli.output import Refusal
+from skep.model.errors import UnavailableError
+from skep.model.logs import SECOND_NS
+from tests.api.front_double import FrontDouble
+from tests.api.running import running
+from tests.cli.shell import PROGRAM, Result, Shell
+from tests.e2e.waiting import eventually
+from tests.fakes.logs import EPOCH_NS, LoggingContainer
+
+LOGS = ("workload", "logs", "web")
+ESCAPES = "\x1b[31mred\x1b[2J\x1b]0;title\x07\x9b\tend"
+
+
+@pytest.fixture
+def first(front: FrontDouble) -> LoggingContainer:
+    """web.1, beside web.10 on another node."""
+    first, other = front.containers.add("web.1"), front.containers.add("web.10", "node-b")
+    first.write("one", 1)
+    other.write("two", 2)
+    first.write("three", 3, stderr=True)
+    return first
+
+
+def start(shell: Shell, *flags: str, stdout: int = subprocess.PIPE, **environ: str) -> "subprocess.Popen[bytes]":
+    command = [*PROGRAM, *LOGS, *flags]
+    return subprocess.Popen(command, stdout=stdout, stderr=subprocess.PIPE, env=shell.environ(environ))
+
+
+def test_lines_have_aligned_prefixes_and_keep_their_stream(shell: Shell, first: LoggingContainer) -> None:
+    assert shell.skep(*LOGS) == Result(0, "web.1@node-a  | one\nweb.10@node-b | two\n", "web.1@node-a  | three\n")
+
+
+def test_flags_select_and_format_lines(shell: Shell, first: LoggingContainer, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert shell.skep(*LOGS, "-tn1", "--no-prefix").out == "2027-01-15T08:00:02.000000000Z two\n"
+    assert shell.skep(*LOGS, "--since", "2027-01-15T08:00:02Z", "--tail", "all", "--no-prefix").out == "two\n"
+    assert shell.skep(*LOGS, "--since", "9999-01-01") == Result(0, "", "")
+    assert json.loads(shell.skep("workload", "logs", "web.1", "-n", "1", "-o", "json").out) == {
+        "time": "2027-01-15T08:00:03.000000000Z",
+        "replica": "web.1",
+        "node": "node-a",
+        "id": first.replica.id,
+        "stream": "stderr",
+        "text": "three",
+    }
+    monkeypatch.setattr(time, "time_ns", lambda: EPOCH_NS + 62 * SECOND_NS)
+    assert shell.skep(*LOGS, "--since", "1m", "--no-prefix").out == "two\n"
+
+
+@pytest.mark.parametrize(
+    ("text", "after_ns"),
+    [
+        ("1800000000", 0),
+        ("1800000000.5", 500_000_000),
+        ("2027-01-15T08:00:00.000000007Z", 7),
+        ("2027-01-15T10:00+02:00", 0),
+        ("2027-01-15-08:00", 0),
+        ("2027-01-15 09:00:00", 0),
+        ("2027-01-15", -9 * 3600 * SECOND_NS),
+    ],
+)
+def test_since_takes_the_times_of_docker(text: str, after_ns: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TZ", "CET-1")
+    time.tzset()
+    assert log_start(text) == (EPOCH_NS + after_ns, None)
+
+
+@pytest.mark.parametrize("text", ["", "yesterday", "2027-13-01", "-5m", "10M"])
+def test_since_rejects_other_text(text: str) -> None:
+    with pytest.raises(ValueError, match="neither a duration"):
+        log_start(text)
+
+
+def test_missing_replicas_are_named_and_fail_the_command(shell: Shell, first: LoggingContainer) -> None:
+    first.error = UnavailableError("node node-a is down")
+    warning = "skep: output of web.1 may be missing: node node-a is down\n"
+    assert shell.skep(*LOGS, "--no-prefix") == Result(1, "two\n", warning)
+    assert shell.skep("workload", "logs", "web.7", "-f") == Result(1, "", "skep: workload/web has no replica web.7\n")
+
+
+def test_the_route_rejects_invalid_queries(shell: Shell) -> None:
+    for query in ("tail=-1", "since=10m", "failed=1&follow=1", "tial=1"):
+        with pytest.raises(Refusal, match=query.partition("=")[0]):
+            list(EventStream(Client(shell.socket), f"/v1/workloads/web/logs?{query}"))
+
+
+@pytest.mark.parametrize(
+    ("no_color", "shown"),
+    [
+        ("", "\x1b[33mweb.10@node-b |\x1b[0m two\r\n\x1b[36mweb.1@node-a  |\x1b[0m \x1b[31mred\tend\x1b[0m\r\n"),
+        ("1", "web.10@node-b | two\r\nweb.1@node-a  | red\tend\r\n"),
+    ],
+)
+def test_a_terminal_gets_only_colours(shell: Shell, first: LoggingContainer, no_color: str, shown: str) -> None:
+    first.write(ESCAPES, 4)
+    screen, terminal = pty.openpty()
+    with start(shell, "-n1", stdout=terminal, NO_COLOR=no_color, TERM="xterm"), os.fdopen(screen, "rb", 0) as file:
+        os.close(terminal)
+        output = b""
+        with suppress(OSError):  # the end of a terminal's output
+            while more := file.read(1024):
+                output += more
+    assert output.decode() == shown
+    assert ESCAPES in shell.skep(*LOGS).out
+
+
+def test_a_closed_pipe_ends_a_quiet_follow(shell: Shell, front: FrontDouble, first: LoggingContainer) -> None:
+    with start(shell, "-f", "-o", "json") as process:
+        assert process.stdout
+        assert [json.loads(process.stdout.readline())["text"] for _ in range(3)] == ["one", "two", "three"]
+        eventually(lambda: front.containers.open, 2)
+        process.stdout.close()
+        assert (process.communicate(timeout=60)[1], process.returncode) == (b"", 141)
+    eventually(lambda: front.containers.open, 0)
+
+
+def test_follow_survives_a_server_restart(front: FrontDouble, first: LoggingContainer, tmp_path: Path) -> None:
+    with running(front, tmp_path / "s"):
+        process = start(Shell(tmp_path / "s"), "-f", "-n1", "--no-prefix")
+        assert process.stdout
+        assert process.stdout.readline() == b"two\n"
+    first.write("four", 4)
+    first.write("five", 5)
+    with running(front, tmp_path / "s"), process:
+        lines = [process.stdout.readline() for _ in range(2)]
+        process.send_signal(signal.SIGINT)
+    assert (lines, process.returncode) == ([b"four\n", b"five\n"], 130)
+
+
+def test_describe_and_wait_show_the_last_failure(shell: Shell, front: FrontDouble, first: LoggingContainer) -> None:
+    assert "Last output" not in shell.skep("workload", "describe", "web").out
+    first.exit(failed=True)
+    newer = front.containers.add("web.1")
+    for text in (*"0123456789", ESCAPES):
+        newer.write(text)
+    newer.exit(failed=True)
+    expected = (
+        "\n\nLast output of the failed container of web.1 on node-a (2027-01-15 08:00:00):\n"
+        + "".join(f"  {text}\n" for text in (*"123456789", "red     end"))
+        + "To see all of it, run `skep workload logs web.000000000003`.\n"
+    )
+    assert shell.skep("workload", "describe", "web").out.endswith(expected)
+    assert shell.skep("wait", "web", "--timeout", "0").err.endswith(expected)
+
+
+def test_describe_does_not_wait_for_a_hanging_node(
+    shell: Shell, first: LoggingContainer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(workload_logs, "LAST_LINES_TIMEOUT_S", 0.1)
+    first.exit(failed=True)
+    first.hangs = True
+    result = shell.skep("workload", "describe", "web")
+    assert (result.code, result.err, "Last output" in result.out) == (0, "", False)
+
+
+@pytest.fixture(autouse=True)
+def slow_host(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(workload_logs, "LAST_LINES_TIMEOUT_S", 60)
