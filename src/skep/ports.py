@@ -4,7 +4,7 @@ Every method may raise UnavailableError (no response or a temporary error; the o
 (refused, with the other side's message). Every action is idempotent: it succeeds if its result already exists.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
@@ -26,6 +26,7 @@ from skep.model.engine import (
 )
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.json import JsonObject, RawJson
+from skep.model.logs import LogLine, LogOptions
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
@@ -233,6 +234,18 @@ class RunsCommands(Protocol):
 
     def exec(self, container: str, request: ExecRequest) -> AbstractAsyncContextManager[Process]:
         """Start the command. Leaving the block disconnects from it, but does not stop it."""
+
+
+@runtime_checkable
+class StreamsLogs(Protocol):
+    """Engines that can stream the output of containers."""
+
+    def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
+        """Yield the lines of a container or, on a manager, of a `task`. There is no timeout.
+
+        The first list is empty and means that the engine has responded. NotFoundError if the container does not exist,
+        RejectedError if its log driver cannot be read.
+        """
 
 
 class Engines(Protocol):

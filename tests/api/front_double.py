@@ -6,9 +6,10 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
-from skep.api.control_plane_api import ImageName, Info
+from skep.api.control_plane_api import ImageName, Info, LogStream
 from skep.controller.overview.feed import Feed
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
+from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Event
@@ -27,6 +28,7 @@ from skep.model.views import (
     RevisionView,
 )
 from skep.specs.parse import SourceFile
+from tests.fakes.logs import LogCluster
 
 GROUP = KeyView(
     key="group/workers",
@@ -96,6 +98,7 @@ class FrontDouble:
         self.log: list[Event] = []
         self.news = asyncio.Condition()
         self.polls = 0
+        self.containers = LogCluster()
 
     def info(self) -> Info:
         return Info("default", "0.1.0", "unix:///var/run/docker.sock", "/var/lib/skep", 4711)
@@ -212,6 +215,9 @@ class FrontDouble:
         view = await self.view(key)
         env = {"Env": {"PASSWORD": "hidden"}} if hidden else {}
         return json.dumps({"Name": view.name, "Count": view.desired, **env}, separators=(",", ":"))
+
+    async def logs(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> LogStream:
+        return await self.containers.server().open(name, options, cursor, failed)
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         self._ask()

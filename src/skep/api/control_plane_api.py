@@ -8,6 +8,7 @@ from typing import Any, Literal, Protocol, TypeVar
 from fastapi import Request
 
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
+from skep.model.logs import LogBatch, LogOptions, LogSource
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Event
@@ -35,6 +36,19 @@ class Info:
     engine: str
     state_dir: str
     pid: int
+
+
+class LogStream(Protocol):
+    """The merged output of containers. The caller must close it."""
+
+    @property
+    def sources(self) -> Sequence[LogSource]:
+        """The containers that are being read."""
+
+    async def read(self, timeout_s: float) -> LogBatch | None:
+        """The next batch, or None if there is none in time."""
+
+    def close(self) -> None: ...
 
 
 class ControlPlaneApi(Protocol):
@@ -115,6 +129,9 @@ class ControlPlaneApi(Protocol):
 
     async def spec(self, key: Key, hidden: bool) -> str:
         """The stored spec as canonical JSON. `hidden` replaces sensitive values with hashes, for viewers."""
+
+    async def logs(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> LogStream:
+        """The output of a workload or replica, after `cursor`. `failed` selects only the container that failed last."""
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         """The events after number `since`, oldest first, optionally of one key. Waits up to `wait_s` for the first."""

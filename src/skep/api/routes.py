@@ -15,6 +15,7 @@ from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
 from skep.api.events import SEQ_MAX, stream_router
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
+from skep.api.logs import logs_router
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
 from skep.api.overview import json_array, overview_router
 from skep.api.schemas import (
@@ -262,6 +263,7 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     app.include_router(_status_router(front, listing), prefix="/v1")
     app.include_router(_clusters_router(front), prefix="/v1/clusters", tags=["clusters"])
     app.include_router(stream_router(front), prefix="/v1")
+    app.include_router(logs_router(front), prefix="/v1")
     app.include_router(overview_router(front), prefix="/v1")
     for kind in Kind:
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])

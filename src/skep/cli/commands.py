@@ -44,6 +44,16 @@ def since(text: str) -> tuple[int, float]:
     return 0, ago_s
 
 
+def log_start(text: str) -> tuple[int, float | None]:
+    """Parse a time or a duration into (Unix nanoseconds, seconds ago). As in Docker, a plain number is a Unix time."""
+    from skep.cli.workload_logs import parse_time_ns  # noqa: PLC0415 - only this command needs it
+
+    try:
+        return (0, duration(text)) if text[-1:].islower() else (parse_time_ns(text), None)
+    except ValueError:
+        raise ValueError(f"{text!r} is neither a duration such as 10m nor a time such as 2026-01-02T15:04:05") from None
+
+
 # --- Declarations
 
 
@@ -130,6 +140,11 @@ def count(text: str) -> int:
     if not _is_number(text):
         raise ValueError(f"{text!r} must be a whole number, 0 or greater")
     return int(text)
+
+
+def tail(text: str) -> int | None:
+    """Parse a number of lines, or raise ValueError. None stands for all lines."""
+    return None if text in {"all", "-1"} else count(text)
 
 
 def days(text: str) -> int:
@@ -220,6 +235,23 @@ SURVIVOR = Parameter(
 CONFIRMED = Parameter("confirmed", "--yes", switch=True, help="Perform the recovery. [default: only show the plan]")
 ONCE = Parameter("once", "--once", switch=True, help="Print the whole overview and exit.")
 PRETEND = Parameter("pretend", "--pretend", switch=True, help="Show the plan and change nothing.")
+
+WORKLOAD_LOGS = (
+    Parameter("name", metavar="NAME[.REPLICA]", completes="workload"),
+    Parameter("follow", "-f", "--follow", switch=True, help="Keep printing new output, also of new replicas."),
+    Parameter(
+        "since",
+        "--since",
+        metavar="TIME|DURATION",
+        convert=log_start,
+        default=(0, None),
+        help="Show only output since a time such as 2026-01-02T15:04:05, or of the last 10m.",
+    ),
+    Parameter("tail", "-n", "--tail", metavar="N", convert=tail, help="Last lines of each container. [default: all]"),
+    Parameter("timestamps", "-t", "--timestamps", switch=True, help="Show the time of each line, in UTC."),
+    Parameter("no_prefix", "--no-prefix", switch=True, help="Omit the replica and node before each line."),
+    _output_option("text", "json"),
+)
 
 SUBMIT = (
     Parameter("source", metavar="FILE|NAME"),
@@ -324,6 +356,7 @@ COMMANDS = (
     *_resource_commands("group", "ID", "destroy"),
     Command("workload submit", "apply:submit", *SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT),
     *_resource_commands("workload", "NAME", "rm"),
+    Command("workload logs", "workload_logs:logs", *WORKLOAD_LOGS),
     Command("cluster ls", "status:cluster_ls", OUTPUT),
     Command(
         "cluster describe", "status:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), OUTPUT

@@ -39,7 +39,18 @@ def describe(client: Client, kind: str, name: str, form: str) -> None:
       skep {kind} {command} {name}
     """
     view = client.get(path_of(kind, name))
-    emit(view, form, lambda: description(view, show_whole))
+    emit(view, form, lambda: description(view, show_whole) + _last_output(client, view))
+
+
+def _last_output(client: Client, view: View) -> list[str]:
+    """The last lines of a workload's failed container. A healthy workload costs no second request."""
+    is_rolled_back = any(one["type"] == "RolledBack" and one["status"] for one in view["conditions"])
+    has_errors = is_rolled_back or any(member["lastError"] for member in view["members"])
+    if view["kind"] != "workload" or (view["converged"] and not has_errors):
+        return []
+    from skep.cli.workload_logs import last_output  # noqa: PLC0415
+
+    return last_output(client, view["name"])
 
 
 def description(view: View, whole: Callable[[Table], list[str]]) -> list[str]:

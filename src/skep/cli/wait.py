@@ -223,11 +223,20 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
             if all(line.done for line in lines):
                 return
             if any(line.failed for line in lines):
-                raise Failure("\n".join(_failure(line) for line in lines if line.failed))
+                raise _with_output(client, {line: _failure(line) for line in lines if line.failed})
             if time.monotonic() >= deadline_s:
-                late = (f"{line.key} not done after {age(timeout_s)}: {line.text}" for line in lines if not line.done)
-                raise Failure("\n".join(late))
+                late = f"not done after {age(timeout_s)}"
+                raise _with_output(client, {line: f"{line.key} {late}: {line.text}" for line in lines if not line.done})
             time.sleep(POLL_S)
+
+
+def _with_output(client: Client, messages: Mapping[Line, str]) -> Failure:
+    """A failure with these messages, followed by the last output of each workload's failed container."""
+    from skep.cli.workload_logs import last_outputs  # noqa: PLC0415 - only a failure needs it
+
+    keys = [line.key.partition("/") for line in messages if line.word not in {"Replaced", "Removed", "Removing"}]
+    workloads = [name for kind, _, name in keys if kind == "workload"]
+    return Failure("\n".join([*messages.values(), *last_outputs(client, workloads)]))
 
 
 def _superseded(goal: Goal, view: View | None, rivals: CompetingChanges) -> Line | None:

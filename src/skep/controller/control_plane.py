@@ -23,6 +23,8 @@ from skep.controller.container_workloads import ContainerBackend
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.group_readiness import GroupReadiness, KeyState
+from skep.controller.logs.connections import LogConnections
+from skep.controller.logs.stream import CanaryLog, MergedLog, WorkloadLogs
 from skep.controller.machine_groups import GroupBackend
 from skep.controller.node_engines import NodeAccess, NodeEngines, Replicas
 from skep.controller.overview.monitor import Monitor
@@ -40,6 +42,7 @@ from skep.controller.views import ViewCache, after_losses, described, formed_vie
 from skep.controller.worker import WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
+from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.plan import NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
@@ -153,6 +156,8 @@ class ControlPlane:
             sources, self._view_cache.changes, self._event_log, self._object_state, self._seen, world.wakeups.wake
         )
         world.wakeups.listeners.append(self._monitor.cluster_changed)
+        log_connections = LogConnections(self.node_engines.of_replica, world.clusters.manager)
+        self._logs = WorkloadLogs(self.replicas, log_connections, world.clock)
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
@@ -250,6 +255,7 @@ class ControlPlane:
             groups,
             world.mark_of_login,
             self._owner_probes,
+            self._logs.keep_canary,
         )
         containers = ContainerBackend(
             world.static,
@@ -462,6 +468,11 @@ class ControlPlane:
     async def spec(self, key: Key, hidden: bool = False) -> str:
         spec = (await self._catalog.sound(key)).spec
         return shown_spec(spec, self._world.secrets.keyed_hash if hidden else None)
+
+    async def logs(
+        self, name: str, options: LogOptions, cursor: str = "", failed: bool = False
+    ) -> MergedLog | CanaryLog:
+        return await self._logs.open(name, options, cursor, failed)
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         """Return the events after `since`, optionally of one key. Waits up to `wait_s` for the first."""

@@ -13,11 +13,12 @@ from skep.controller.engines import StaticClusters
 from skep.controller.reconciler import LastReconcile
 from skep.controller.replica_views import names_of
 from skep.controller.repository import SpecCatalog
+from skep.controller.service_status import error_of
 from skep.controller.services import ServiceActuator
 from skep.model.engine import LIVE, Node, Task
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.nodes import address_of
-from skep.model.spec import GroupSpec, Key, Kind
+from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
 from skep.model.state import Life, Member
 from skep.ports import Engine, Engines, Plugins, Reachable, can
 from skep.specs.endpoints import node_endpoint
@@ -41,6 +42,7 @@ class Replica:
     node_name: the node or engine, as `describe` shows it.
     task, node: set on a Swarm. `node` is None if the task is unscheduled or its node was removed.
     source: the engine in a cluster of plain Engines, or the manager of a classic Swarm.
+    failed: it exited unexpectedly, is unhealthy, or could not be started.
     """
 
     name: str
@@ -52,6 +54,7 @@ class Replica:
     task: Task | None = None
     node: Node | None = None
     source: str = ""
+    failed: bool = False
 
     @property
     def id(self) -> str:
@@ -119,10 +122,10 @@ class Replicas:
         if isinstance(seen.actuator, ContainerActuator):
             replicas = _containers(key, seen, seen.actuator)
         elif isinstance(seen.actuator, ServiceActuator):
-            replicas = await self._tasks(key, seen)
+            replicas = await self._tasks(key, seen, seen.actuator.workload.spec)
         return tuple(sorted(replicas, key=lambda r: (len(r.name), r.name, r.created_s, r.id)))
 
-    async def _tasks(self, key: Key, seen: LastReconcile) -> list[Replica]:
+    async def _tasks(self, key: Key, seen: LastReconcile, spec: WorkloadSpec) -> list[Replica]:
         manager = await self._clusters.manager(seen.cluster)
         services = [member.id for member in seen.observed.members if not member.foreign]
         if not services:
@@ -133,18 +136,22 @@ class Replicas:
         except UnavailableError:
             self._clusters.doubt(seen.cluster)
             raise
-        return [task_replica(key.name, seen.cluster, task, nodes.get(task.node_id)) for task in tasks]
+        return [
+            task_replica(key.name, seen.cluster, task, nodes.get(task.node_id), failed=bool(error_of(spec, task)))
+            for task in tasks
+        ]
 
 
-def task_replica(workload: str, cluster: str, task: Task, node: Node | None) -> Replica:
+def task_replica(workload: str, cluster: str, task: Task, node: Node | None, failed: bool = False) -> Replica:
     """Describe a Swarm task as a replica."""
     node_name = (node.hostname if node else "") or task.node_id
     name = f"{workload}.{task.slot or node_name}"
-    return Replica(name, cluster, task.container_id, task.state, node_name, task.created_s, task, node)
+    return Replica(name, cluster, task.container_id, task.state, node_name, task.created_s, task, node, failed=failed)
 
 
 def _containers(key: Key, seen: LastReconcile, actuator: ContainerActuator) -> list[Replica]:
     slots = {member.id: member.slot for member in seen.observed.members}
+    exited = {member.id for member in seen.observed.members if member.life is Life.DEAD and not member.completed}
     hostnames = names_of(actuator.sight())
     return [
         Replica(
@@ -155,6 +162,7 @@ def _containers(key: Key, seen: LastReconcile, actuator: ContainerActuator) -> l
             node_name=found.container.node or hostnames.get(found.source, found.source),
             created_s=found.container.created_s,
             source=found.source,
+            failed=found.container.id in exited or found.container.health == "unhealthy",
         )
         for found in actuator.found
         if found.container.id in slots

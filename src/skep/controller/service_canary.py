@@ -5,13 +5,16 @@ can be held back within a service, so the canary runs as a separate service.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 from skep.controller.service_status import error_of
-from skep.model.engine import EXITED_STATES, Task
+from skep.model.engine import EXITED_STATES, Node, Task
 from skep.model.json import Json, JsonObject, object_at
 from skep.model.spec import WorkloadSpec
 from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL, canary_name
+
+KeepLog = Callable[[str, str, Task, Node | None], Awaitable[None]]
+"""Keeps the last output of a failed canary. Takes the workload, the cluster, the task and its node."""
 
 
 def spec_of(service: JsonObject) -> JsonObject:

@@ -213,12 +213,14 @@ class ServiceBackend:
         surroundings: Readiness,
         mark_of_login: MarkOfLogin = no_logins,
         owner_probes: OwnerProbes | None = None,
+        keep_canary_log: service_canary.KeepLog | None = None,
     ) -> None:
         """`owner_probes` detects services that another running skep manages."""
         self._surroundings, self._mark_of_login, self._owner_probes = surroundings, mark_of_login, owner_probes
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
         self._timers = Timers()
+        self._keep_canary_log = keep_canary_log
 
     async def resolve(
         self,
@@ -276,7 +278,9 @@ class ServiceBackend:
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
         desired = self._desired(document, spec, self._fingerprint(rendered, refusal), refusal, hold or moves)
         desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
-        actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers)
+        actuator = ServiceActuator(
+            workload, self._clusters, self._clock, self._rng, self._timers, self._keep_canary_log
+        )
         poll_s = MOVES_POLL_S if moves or missing else None
         refusal = refusal or nowhere
         return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
@@ -400,9 +404,11 @@ class ServiceActuator:
         clock: Clock,
         rng: random.Random,
         timers: Timers | None = None,
+        keep_canary_log: service_canary.KeepLog | None = None,
     ) -> None:
         """`timers` is shared between reconciles."""
         self._timers = timers or Timers()
+        self._keep_canary_log = keep_canary_log
         self.workload = self._workload = workload
         self._clusters = clusters
         self._clock, self._rng = clock, rng
@@ -651,18 +657,26 @@ class ServiceActuator:
         tasks = await engine.tasks({"service": [self._canary.id]}) if self._canary else ()
         for task in tasks:
             if (error := service_canary.verdict(workload.spec, task, recreates=recreates)) is not None:
+                await self._read_canary_log([task] if error else [])
                 return error
         starting_s = self._elapsed_s(
             "canary start", self._canary and not any(t.runs for t in tasks) and self._canary.id
         )
         if 0 < desired.limits.progress_s <= starting_s:
             state = tasks[-1].state if tasks else "missing"
+            await self._read_canary_log(tasks[-1:])
             return f"the canary did not start within {desired.limits.progress_s:g} s: its task is {state}"
         monitor_s = service_spec.monitor_s(workload.spec)
         if self._elapsed_s("canary", {t.id for t in tasks if t.runs}) < monitor_s:
             name = service_spec.canary_name(workload.spec.name)
             raise NotReadyError(f"testing the release: service {name} must run for {monitor_s:g} s")
         return ""
+
+    async def _read_canary_log(self, failed: Sequence[Task]) -> None:
+        if self._keep_canary_log and failed:
+            workload, engine = self._ready()
+            node = next((node for node in await engine.nodes() if node.id == failed[0].node_id), None)
+            await self._keep_canary_log(workload.spec.name, workload.cluster, failed[0], node)
 
     async def discard_canary(self) -> None:
         """Remove the canary of a workload that is held, deleted or freed. It may be newer than the last observation."""

@@ -38,6 +38,7 @@ from skep.docker.decode import (
     start_kind,
 )
 from skep.docker.exec import DockerProcess, run_exec
+from skep.docker.logs import LogCalls
 from skep.docker.registry_auth import Credentials
 from skep.docker.routes import Access
 from skep.http_client import MIB
@@ -418,7 +419,7 @@ class _ImageConfig(Struct):
     Config: dict[str, Any] | None = None
 
 
-class DockerEngine(ServiceCalls, SwarmCalls, ImageCalls):
+class DockerEngine(ServiceCalls, SwarmCalls, ImageCalls, LogCalls):
     """One Docker Engine, usually created by DockerEngines. The owner must close it."""
 
     def __init__(
