@@ -7,6 +7,7 @@ import asyncio
 import gc
 import os
 import random
+import resource
 import signal
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -99,10 +100,20 @@ def serve(
     """
     configure(settings.log_level, settings.log_format, wording)
     keep_pauses_short()
+    _raise_open_files_limit()
     while asyncio.run(_serve(settings, state_dir_with)):
         log.info("restarting")
     # Everything is closed. Skipping the garbage collection at exit saves 0.4 s of CPU.
     gc.freeze()
+
+
+OPEN_FILES = 8192
+"""Each followed container takes a connection. The usual limit of 1,024 would leave none for reconciling."""
+
+
+def _raise_open_files_limit() -> None:
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
 
 
 def tear_down(settings: Settings) -> tuple[str, ...]:

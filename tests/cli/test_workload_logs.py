@@ -1,5 +1,6 @@
 """`skep workload logs` and its route, and the last output in `describe` and `--wait`."""
 
+import io
 import json
 import os
 import pty
@@ -118,6 +119,17 @@ def test_a_terminal_gets_only_colours(shell: Shell, first: LoggingContainer, no_
                 output += more
     assert output.decode() == shown
     assert ESCAPES in shell.skep(*LOGS).out
+
+
+def test_skep_logs_names_this_command_only_on_a_terminal(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+    class Terminal(io.StringIO):
+        def isatty(self) -> bool:
+            return True
+
+    assert shell.skep("logs", "web").err == ""
+    monkeypatch.setattr(io, "StringIO", Terminal)
+    assert "run `skep workload logs web`" in shell.skep("logs", "web").err
+    assert shell.skep("logs", "workers").err == shell.skep("logs", "web", "-o", "json").err == ""
 
 
 def test_a_closed_pipe_ends_a_quiet_follow(shell: Shell, front: FrontDouble, first: LoggingContainer) -> None:

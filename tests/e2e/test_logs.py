@@ -108,7 +108,7 @@ def check_failures_and_jobs(skep: Skep, **placement: object) -> None:
         eventually(lambda: list(texts_by("id", follower).values())[:3], [["cannot connect"]] * 3)
         eventually(lambda: "\n  cannot connect\n" in skep.run("workload", "describe", "crash"), True)
         eventually(lambda: "\n  cannot connect\n" in skep.call("wait", "crash", "--timeout", "1s").stderr, True)
-    with applied(skep, spec("job", r"printf '%040000d\nlast' 0", 1, Restart="no", **placement)):
+    with applied(skep, spec("job", r"printf '%040000d\nlast' 0", 1, Restart="never", **placement)):
         skep.run("wait", "job")
         assert skep.run("workload", "logs", "job", "--no-prefix", "-n2") == "0" * 40_000 + "\nlast\n"
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 
 import skep
@@ -180,7 +181,7 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
     """Show skep's decisions and their reasons.
 
     Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, or a unique name. For the
-    output of containers, use `docker logs`.
+    output of containers, use `skep workload logs`.
 
     \b
     Examples:
@@ -191,6 +192,9 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
     from skep.cli.resources import full_key  # noqa: PLC0415
 
     named = full_key(client, key) if key else ""
+    if form == "table" and not named.startswith("group/") and sys.stdout.isatty() and sys.stderr.isatty():
+        command = f"skep workload logs {plain(named.removeprefix('workload/')) or 'NAME'}"
+        sys.stderr.write(f"These are skep's decisions. For the output of containers, run `{command}`.\n")
     if follow:
         _follow(client, named, since, form)
         return

@@ -46,7 +46,7 @@ ADVICE = {
     "Refused": "Fix the problem named above and apply the spec again.",
     "Paused": "Continue with `skep {kind} resume {name}`, or undo with `skep {kind} rollback {name}`.",
     "Failed": "Apply a corrected spec, or try this one again with `skep {kind} retry {name}`.",
-    "CrashLooping": "Run `docker logs` for an exited container on its engine, and `skep logs {kind}/{name}`.",
+    "CrashLooping": "Run `skep workload logs {name}` and `skep logs {kind}/{name}`.",
     "Failing": "Fix the problem named above. To skip the back-off, run `skep {kind} retry {name}`.",
 }
 """The suggested action for each state. Placeholders are fields of the view."""
