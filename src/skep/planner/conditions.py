@@ -18,7 +18,7 @@ from skep.model.state import (
 )
 from skep.planner import members
 from skep.planner.members import LASTING_MAX_S, Census, is_exit_count, proven_s, take
-from skep.planner.messages import UNSEEN, explain_note, explain_retry
+from skep.planner.messages import REMOVING, UNSEEN, explain_note, explain_retry
 
 _NOTED = {
     NoteKind.HELD: ConditionType.WAITING,
@@ -125,7 +125,8 @@ def conditions(
     census = take(desired, observed, ledger)
     stated = [_available(census, plan), _progressing(desired, census, plan, settled), *_failures(desired, ledger)]
     stated += _from_notes(plan, wall_s - now_s)
-    if HEALTH in observed.silent and not any(c.type is ConditionType.UNREACHABLE for c in stated):
+    lacks_health = HEALTH in observed.silent and not _is_torn_down(desired, ledger)
+    if lacks_health and not any(c.type is ConditionType.UNREACHABLE for c in stated):
         told = observed.why or next((m.detail for m in observed.members if m.detail), "health is unknown")
         stated.append(Condition(ConditionType.UNREACHABLE, True, ConditionType.UNREACHABLE.value, told))
     if observed.beside and not desired.removed:
@@ -134,6 +135,11 @@ def conditions(
         stated.append(Condition(ConditionType.ROLLED_BACK, True, "RollFailed", desired.undone))
     since = {c.type: (c.status, c.since_s) for c in before}
     return tuple(replace(c, since_s=_since(c, since.get(c.type), wall_s)) for c in stated)
+
+
+def _is_torn_down(desired: Desired, ledger: Ledger) -> bool:
+    """Whether a deleted group's machines are being destroyed without a drain. Their Swarm is expected to go down."""
+    return desired.removed and not desired.drains_max and any(entry.kind in REMOVALS for entry in ledger.entries)
 
 
 def _since(condition: Condition, before: tuple[bool, float] | None, wall_s: float) -> float:
@@ -168,7 +174,7 @@ def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> 
         return Condition(ConditionType.PROGRESSING, True, "Complete")
     if desired.undone and not _was_complete(desired, census.ledger):
         return Condition(ConditionType.PROGRESSING, False, ConditionType.ROLLED_BACK.value, desired.undone)
-    reason = "Removing" if desired.removed else "Repairing" if settled == desired.generation else "Updating"
+    reason = REMOVING if desired.removed else "Repairing" if settled == desired.generation else "Updating"
     sick = [m.detail for m in census.staying if not m.healthy and m.detail]
     return Condition(ConditionType.PROGRESSING, True, reason, sick[0] if sick else "")
 

@@ -51,6 +51,9 @@ FROM_PREVIOUS = "from the previous template: no new replica is available yet"
 UNSEEN = "no service found"
 """Shown in place of the replica counts, which only the service provides."""
 
+REMOVING = "Removing"
+"""The reason of the Progressing condition during a deletion."""
+
 _TOO_FEW = "the group is below its desired size"
 """Reason.MISSING for a machine without a logical ID."""
 
@@ -287,6 +290,8 @@ def _next(failure: Failure, now_s: float) -> str:
 
 
 def _available(before: Record, after: Record) -> Iterator[EventText]:
+    if any(c.reason == REMOVING for c in after.conditions):
+        return
     was = next((c for c in before.conditions if c.type is ConditionType.AVAILABLE), None)
     now = next((c for c in after.conditions if c.type is ConditionType.AVAILABLE), None)
     if was is not None and now is not None and was.status != now.status:
