@@ -232,7 +232,7 @@ def test_w54_a_retry_of_what_has_not_failed_lets_nothing_be_tried_again_when_it_
 def test_an_update_that_repaired_nothing_waits_like_a_failure(drift: tuple[str, ...], is_failed: bool) -> None:
     look = sight(member(drift=drift), outcomes=(DONE,), wanted=desired(1, in_place=True))
     told = [f.message for f in settle(ledger(act(ActionKind.UPDATE)), look, NOW_S, 0.5).ledger.failures]
-    assert told == ["the service was updated, but still differs from the spec in TaskTemplate.Networks"] * is_failed
+    assert told == ["the service was updated, but still differs from the spec in Networks"] * is_failed
 
 
 def test_a_repair_that_failed_is_forgotten_once_nothing_differs() -> None:

@@ -8,9 +8,12 @@ from typing import Any
 
 import pytest
 
-from skep.model.spec import FileRef, HealthCheck, Mount, Port, Resources, Restart, Rolling, WorkloadSpec
+from skep.model.json import value_at
+from skep.model.plan import Action, ActionKind, Reason
+from skep.model.spec import FileRef, HealthCheck, Kind, Mount, Port, Resources, Restart, Rolling, WorkloadSpec
 from skep.planner.container_spec import placed
 from skep.planner.container_spec import render as render_container
+from skep.planner.messages import explain_action
 from skep.planner.service_spec import (
     FINGERPRINT_LABEL,
     LABELS_LABEL,
@@ -22,8 +25,10 @@ from skep.planner.service_spec import (
     merged_labels,
     pruned,
     render,
+    spec_fields,
     update_config,
 )
+from skep.specs.canonical import to_json
 from tests.fakes.tasks import with_defaults
 
 SMALL = WorkloadSpec("web", "web:1", 5)
@@ -388,3 +393,31 @@ def test_a_fingerprint_stands_for_the_whole_spec_and_tells_nothing_of_it() -> No
     assert len(others | {base}) == 5
     assert base == fingerprint(json.loads(json.dumps(deepcopy(rendered()))), plain)
     assert base != fingerprint(rendered(), lambda text: plain("another key" + text))
+
+
+def test_every_rendered_field_is_reported_by_its_name_in_the_spec() -> None:
+    spec = replace(FULL, restart=Restart(attempts_max=3, window_s=60), updating=Rolling(min_ready_s=1))
+    written = json.loads(to_json(spec))
+    written["Restart"]["Policy"] = "always"  # defaults are not stored
+    fields = spec_fields(drift(rendered(spec, names=NAMES), live(rendered(image="other"))))
+    assert {"Count", "Image", "Ports", "StopGrace", "HealthCheck.Test", "Restart.Window"} < set(fields)
+    assert [field for field in fields if value_at(written, *field.split(".")) is None] == []
+
+
+@pytest.mark.parametrize(
+    ("spec", "fields"),
+    [
+        (replace(SMALL, count=50), "Count"),
+        (replace(SMALL, count=50, updating=Rolling(failure_action="rollback")), "Count, Updating"),
+        (replace(SMALL, image="web:2"), "Image"),
+        (replace(SMALL, labels=(("team", "a"),)), "Labels.team"),
+    ],
+)
+def test_an_update_names_the_fields_that_the_user_changed(spec: WorkloadSpec, fields: str) -> None:
+    paths = drift(rendered(spec, spec.image), live(rendered(SMALL, SMALL.image)))
+    action = Action(ActionKind.UPDATE, Reason.OUTDATED, detail=paths)
+    assert explain_action(Kind.WORKLOAD, action) == f"update service: the spec has changed ({fields})"
+
+
+def test_a_label_of_skep_is_named_if_nothing_else_differs() -> None:
+    assert spec_fields(["Labels.skep.workload"]) == ("Labels.skep.workload",)

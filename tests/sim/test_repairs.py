@@ -41,7 +41,7 @@ def test_a_repair_that_repairs_nothing_backs_off_and_names_the_field(monkeypatch
             assert swarm.services.named("web").version - before < 20
             [view] = [v for v in await sim.views() if v.name == "web"]
             state = state_of(as_json(view))
-            assert (state.word, "the spec in TaskTemplate.ContainerSpec.User" in state.detail) == ("Failing", True)
+            assert (state.word, "the spec in User" in state.detail) == ("Failing", True)
             dropped.clear()
             await sim.converged(400)
 

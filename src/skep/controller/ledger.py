@@ -37,7 +37,7 @@ from skep.planner.restarts import (
     reset_count,
     start_delay_s,
 )
-from skep.planner.service_spec import LEFT_SO
+from skep.planner.service_spec import LEFT_SO, spec_fields
 
 MESSAGE_MAX = 1000
 """Maximum characters of a stored error."""
@@ -149,7 +149,7 @@ class FailureCounter:
         member = self.listing.by_id.get(entry.member)
         if entry.kind is not ActionKind.UPDATE or member is None or not self._sight.desired.in_place:
             return ""
-        fields = [field for field in member.drift if field not in LEFT_SO]
+        fields = spec_fields(path for path in member.drift if path not in LEFT_SO)
         if not fields or member.fingerprint != entry.fingerprint:
             return ""
         return f"the service was updated, but still differs from the spec in {', '.join(fields)}"

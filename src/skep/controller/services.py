@@ -178,7 +178,7 @@ class Workload:
         changed = service_spec.drift(service_adoption.over_adopted(found.spec, said, wanted), found.spec)
         if service_adoption.KEPT_LABEL in found.labels:
             return changed
-        kept = ", ".join(path.rpartition(".")[2] for path in service_adoption.staying(found.spec, said))
+        kept = ", ".join(service_spec.spec_fields(service_adoption.staying(found.spec, said)))
         others = [path for path in changed if not path.startswith("Labels.")]
         return (*others, *([f"keeps {kept}"] if kept else []))
 

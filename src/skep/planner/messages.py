@@ -16,6 +16,7 @@ from skep.planner.service_spec import (
     clash_of,
     has_health_check,
     pause_s,
+    spec_fields,
     update_config,
     updating_of,
 )
@@ -61,6 +62,8 @@ _ADOPTED = "already exists"
 
 _INCOMPLETE = "an image listed in Images is missing or outdated"
 """Reason.DRIFTED for a machine. Either the spec or an image on this host has changed."""
+
+_FOLLOW_COUNT = ("UpdateConfig.Parallelism", "UpdateConfig.Delay", "RollbackConfig.Parallelism")
 
 _NOT_REPAIRED = "repair needed"
 _RENEWED = "this host's credentials have changed"
@@ -122,8 +125,15 @@ def explain(plan: Plan) -> tuple[str, ...]:
 def explain_action(kind: Kind, action: Action) -> str:
     """Describe an action: `create machine 10.20.0.10: the spec has changed`."""
     subject = _subject(kind, action)
-    what = f" ({', '.join(action.detail)})" if action.detail else ""
+    what = f" ({', '.join(_fields(action))})" if action.detail else ""
     return f"{_ACTION_VERBS[action.kind]} {subject}: {_why(kind, action)}{what}"
+
+
+def _fields(action: Action) -> tuple[str, ...]:
+    """The fields that an action changes. A scaling omits the update settings that are derived from Count."""
+    fields = spec_fields(action.detail)
+    is_scaling = action.reason is Reason.OUTDATED and "Count" in fields
+    return spec_fields(path for path in action.detail if path not in _FOLLOW_COUNT) if is_scaling else fields
 
 
 def _why(kind: Kind, action: Action) -> str:

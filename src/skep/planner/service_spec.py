@@ -389,6 +389,44 @@ def changes(ours: JsonObject, live: JsonObject) -> tuple[str, ...]:
     return (*drift(ours, live), *map(".".join, dropped))
 
 
+_SPEC_NAMES = {
+    "Mode.Replicated.Replicas": "Count",
+    "Mode.Replicated": "Mode",
+    "Mode.Global": "Mode",
+    "EndpointSpec.Ports": "Ports",
+    "EndpointSpec": "Ports",
+    "StopGracePeriod": "StopGrace",
+    "Placement.Constraints": "Constraints",
+    "Placement": "Constraints",
+    "Resources.Limits.NanoCPUs": "Resources.Limits.Cpus",
+    "Resources.Limits.MemoryBytes": "Resources.Limits.Memory",
+    "Resources.Reservations.NanoCPUs": "Resources.Reservations.Cpus",
+    "Resources.Reservations.MemoryBytes": "Resources.Reservations.Memory",
+    "RestartPolicy": "Restart",
+    "RestartPolicy.Condition": "Restart.Policy",
+    "RestartPolicy.MaxAttempts": "Restart.MaxAttempts",
+    "RestartPolicy.Window": "Restart.Window",
+}
+"""The fields that a workload spec names differently from Docker."""
+
+
+def spec_fields(paths: Iterable[str]) -> tuple[str, ...]:
+    """Translate paths of a service into the spec's field names, each once. Other texts pass through.
+
+    skep's own labels change together with other fields, so they are named only if nothing else differs.
+    """
+    names = tuple(dict.fromkeys(map(_spec_field, paths)))
+    return tuple(name for name in names if not name.startswith("Labels.skep.")) or names
+
+
+def _spec_field(path: str) -> str:
+    path = path.removeprefix("TaskTemplate.").removeprefix("ContainerSpec.")
+    section, dot, rest = path.partition(".")
+    if section in ("UpdateConfig", "RollbackConfig"):
+        return "Updating"
+    return f"HealthCheck{dot}{rest}" if section == "Healthcheck" else _SPEC_NAMES.get(path, path)
+
+
 def _list_drift(ours: Sequence[Json], live: Json, path: str) -> tuple[str, ...]:
     if not isinstance(live, Sequence) or isinstance(live, str) or len(live) != len(ours):
         return (path,)
