@@ -49,9 +49,10 @@ MAY_IMPORT_LATE = {
     "skep.cli.server": frozenset({"daemon", "settings", "specs"}),
     "skep.cli.certs": frozenset({"certificates"}),
     "skep.cli.plugins": frozenset({"infrakit.cli"}),
+    "skep.cli.output": frozenset({"model.errors"}),
     "skep.cli.backup": frozenset({"store"}),
 }
-"""Commands that work without a server may import these layers inside their functions."""
+"""Modules of the command line that may import these layers inside their functions."""
 
 DRAWERS = frozenset({"utils", "util", "helpers", "misc", "common"})
 

@@ -48,6 +48,7 @@ def test_a_cluster_as_json_is_what_the_server_said(shell: Shell) -> None:
 def test_a_cluster_that_is_not_there_is_told_with_those_that_are(shell: Shell) -> None:
     result = shell.skep("cluster", "describe", "four")
     assert (result.code, result.err) == (1, "skep: there is no cluster four; known: managers, new, three\n")
+    assert shell.skep("cluster", "describe", "tree").err == "skep: there is no cluster tree; did you mean three?\n"
 
 
 def test_no_clusters_are_a_sentence_that_says_what_to_do(shell: Shell, front: FrontDouble) -> None:

@@ -46,3 +46,27 @@ def test_a_name_that_nothing_has_is_told(shell: Shell) -> None:
     result = shell.skep("logs", "nobody")
     assert (result.code, result.out) == (1, "")
     assert result.err == "skep: no group or workload is named nobody; list them with `skep status`\n"
+
+
+@pytest.mark.parametrize(
+    ("command", "code", "message"),
+    [
+        ("logs wbe", 1, "no group or workload is named wbe; did you mean web?"),
+        ("logs workload/wbe", 0, "there is no workload/wbe; did you mean web?"),
+        ("wait wbe", 1, "there is no wbe; did you mean web?"),
+        ("wait group/wrokers", 1, "there is no group/wrokers; did you mean workers?"),
+    ],
+)
+def test_a_misspelt_name_gets_a_suggestion(shell: Shell, command: str, code: int, message: str) -> None:
+    result = shell.skep(*command.split())
+    assert (result.code, result.err) == (code, f"skep: {message}\n")
+
+
+def test_long_keys_and_reasons_keep_the_messages_aligned(shell: Shell, front: FrontDouble) -> None:
+    front.log = [
+        Event(1, 4e9, "workload/web", "Dead", "message"),
+        Event(2, 4e9, "workload/web", "ProgressDeadlineExceeded", "message"),
+        Event(3, 4e9, f"workload/{'x' * 30}", "Dead", "message"),
+    ]
+    first, second, third = (line.index("message") for line in shell.skep("logs").out.splitlines())
+    assert first == second == third

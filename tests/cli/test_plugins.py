@@ -235,3 +235,8 @@ def test_a_listing_imports_only_its_own(folder: Path) -> None:
     run = subprocess.run(command, capture_output=True, env=_environ(folder), timeout=30, check=True)
     brought = set(run.stderr.decode().split())
     assert brought - ALWAYS - {"skep.cli.plugins"} == set()
+
+
+def test_stop_suggests_a_similar_name(folder: Path) -> None:
+    with listening(folder / "other"):
+        assert skep(folder, "stop", "ohter").err.endswith("; did you mean other?\n")

@@ -456,3 +456,24 @@ def test_others_get_their_turn_between_the_specs_of_one_request() -> None:
         assert turns >= 3
 
     at_a_desk(body)
+
+
+@pytest.mark.parametrize(
+    ("key", "message"),
+    [
+        ("workload/wbe", "there is no workload wbe; did you mean web?"),
+        ("workload/WEB", "there is no workload WEB; did you mean web?"),
+        ("group/web", "there is no group web; did you mean the workload web?"),
+        ("group/wbe", "there is no group wbe"),
+        ("workload/shop", "there is no workload shop"),
+    ],
+)
+def test_an_unknown_name_suggests_a_similar_one(key: str, message: str) -> None:
+    async def body(desk: Desk) -> None:
+        await desk.apply(workload())
+        for act in (desk.commands.free, desk.commands.retry):
+            with pytest.raises(NotFoundError) as caught:
+                await act(Key.parse(key), "ann")
+            assert str(caught.value) == message
+
+    at_a_desk(body)

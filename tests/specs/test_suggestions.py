@@ -22,3 +22,23 @@ def test_a_slip_of_the_finger_is_guessed(written: str, meant: str) -> None:
 @pytest.mark.parametrize("written", ["Targt", "Published"])
 def test_what_is_like_no_field_here_is_answered_with_those_that_there_are(written: str) -> None:
     assert f"a.yaml:4: {written}: unknown field; valid fields are " in told(written)
+
+
+@pytest.mark.parametrize(
+    ("written", "meant"),
+    [
+        ("Replicas", "Count"),
+        ("environment", "Env"),
+        ("volumes", "Mounts"),
+        ("update_config", "Updating"),
+        ("nodeSelector", "Constraints"),
+        ("Resources:\n  requests", "Reservations"),
+        ("Ports:\n- containerPort", "Target"),
+    ],
+)
+def test_a_field_of_compose_or_kubernetes_suggests_its_counterpart(written: str, meant: str) -> None:
+    assert f"unknown field; did you mean {meant}?" in told(written)
+
+
+def test_a_counterpart_is_suggested_only_where_it_is_valid() -> None:
+    assert "unknown field; valid fields are " in told("Resources:\n  Replicas")

@@ -42,7 +42,7 @@ from skep.certificates.ca import (
     sign,
 )
 from skep.files import lock_folder, owner
-from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, did_you_mean
 
 # --- Reading and writing files
 
@@ -341,7 +341,8 @@ class CertificateFolder:
         _check_name(name)
         path = self.path / name / CERT
         if not os.path.lexists(path):
-            raise NotFoundError(f"no such certificate; available: {', '.join(self.names()) or 'none'}")
+            hint = did_you_mean(name, self.names()) or f"; available: {', '.join(self.names()) or 'none'}"
+            raise NotFoundError(f"no such certificate{hint}")
         cert = certs_in(path)[0]
         try:
             return cert, renewal_request(cert)

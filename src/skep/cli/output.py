@@ -12,7 +12,7 @@ import time
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from typing import Any, TypeVar
 
     Given = TypeVar("Given")
@@ -44,6 +44,13 @@ class Refusal(Failure):
     def __init__(self, status: int, body: Mapping[str, Any]) -> None:
         self.status, self.faults = status, len(body.get("faults") or ())
         super().__init__(_text(body))
+
+
+def did_you_mean(name: str, known: Iterable[str]) -> str:
+    """The end of an error about an unknown name, as the server words it."""
+    from skep.model.errors import did_you_mean as suggestion  # noqa: PLC0415 - only errors need it
+
+    return suggestion(name, known)
 
 
 def _text(body: Mapping[str, Any]) -> str:

@@ -9,7 +9,7 @@ import sys
 import time
 
 from skep import discovery
-from skep.cli.output import Failure, Table, emit, say, show
+from skep.cli.output import Failure, Table, did_you_mean, emit, say, show
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -272,8 +272,9 @@ def _program(name: str) -> str:
 def _stop(folder: str, name: str) -> str:
     found = _local_plugin(folder, name)
     if found is None:
-        there = ", ".join(one.name for one in _endpoints(folder) if one.is_local) or "none"
-        raise Failure(f"there is no plugin {name} in {folder}; there are: {there}")
+        names = [one.name for one in _endpoints(folder) if one.is_local]
+        hint = did_you_mean(name, names) or f"; there are: {', '.join(names) or 'none'}"
+        raise Failure(f"there is no plugin {name} in {folder}{hint}")
     mark = _mark(found)
     found.ask()
     if found.state == STALE:

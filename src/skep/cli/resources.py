@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sys
+
 from skep.blocking_http import quoted
 from skep.cli import tables
 from skep.cli.apply import report_changes, with_query, with_reason
-from skep.cli.output import Failure, emit, show, show_whole
+from skep.cli.output import Failure, did_you_mean, emit, plain, show, show_whole
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -211,10 +213,25 @@ def full_key(client: Client, text: str) -> str:
     """Expand `web` to `workload/web`. Raises Failure if the name is unknown or ambiguous."""
     if "/" in text:
         return validate_key(text)
-    found = key_named(_views(client), text)
+    views = _views(client)
+    found = key_named(views, text)
     if not found:
-        raise Failure(f"no group or workload is named {text}; list them with `skep status`")
+        hint = similar_name(views, text) or "; list them with `skep status`"
+        raise Failure(f"no group or workload is named {text}{hint}")
     return found
+
+
+def similar_name(views: Iterable[View], text: str) -> str:
+    """The suggestion for an unknown name or key, or an empty string."""
+    kind, _, name = text.rpartition("/")
+    return did_you_mean(name, (view["name"] for view in views if kind in ("", view["kind"])))
+
+
+def warn_if_misspelt(client: Client, key: str) -> None:
+    """Warn if the key is unknown and resembles a known one. It is no error, because it may name a deleted object."""
+    views = _views(client)
+    if all(view["key"] != key for view in views) and (hint := similar_name(views, key)):
+        print(f"skep: there is no {plain(key)}{hint}", file=sys.stderr)
 
 
 def key_named(views: Iterable[View], name: str) -> str:

@@ -8,7 +8,21 @@ import time
 import skep
 from skep.blocking_http import quoted
 from skep.cli import tables
-from skep.cli.output import Failure, NoServer, Table, age, emit, flush, is_utf8, moment, plain, say, show, soon
+from skep.cli.output import (
+    Failure,
+    NoServer,
+    Table,
+    age,
+    did_you_mean,
+    emit,
+    flush,
+    is_utf8,
+    moment,
+    plain,
+    say,
+    show,
+    soon,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -47,8 +61,9 @@ def cluster_describe(client: Client, name: str, form: str) -> None:
     views = client.get("/v1/clusters")
     found = [view for view in views if view["name"] == name]
     if not found:
-        known = ", ".join(view["name"] for view in views) or "none"
-        raise Failure(f"there is no cluster {name}; known: {known}")
+        names = [view["name"] for view in views]
+        hint = did_you_mean(name, names) or f"; known: {', '.join(names) or 'none'}"
+        raise Failure(f"there is no cluster {name}{hint}")
     emit(found[0], form, lambda: _description(found[0]))
 
 
@@ -189,7 +204,7 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
       skep logs web --follow
       skep logs --since 10m
     """
-    from skep.cli.resources import full_key  # noqa: PLC0415
+    from skep.cli.resources import full_key, warn_if_misspelt  # noqa: PLC0415
 
     named = full_key(client, key) if key else ""
     if form == "table" and not named.startswith("group/") and sys.stdout.isatty() and sys.stderr.isatty():
@@ -199,7 +214,9 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
         _follow(client, named, since, form)
         return
     found = _read(client, named, since)
-    emit(found, form, lambda: [_line(one) for one in found])
+    if not found and "/" in key:
+        warn_if_misspelt(client, key)
+    emit(found, form, lambda: _EventColumns().lines(found))
 
 
 def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, Any]]:
@@ -210,28 +227,29 @@ def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, 
 
 def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
     """Print events as they happen, until interrupted."""
-    for found in _poll_events(client, key, since):
-        if form == "json":
-            from json import dumps  # noqa: PLC0415
+    columns = _EventColumns()
+    for batch in _poll_events(client, key, since):
+        for found, line in zip(batch, columns.lines(batch), strict=True):
+            if form == "json":
+                from json import dumps  # noqa: PLC0415
 
-            say(dumps(found, ensure_ascii=not is_utf8()))
-        elif form == "yaml":
-            say("---")
-            emit(found, form, list)
-        else:
-            say(_line(found))
+                say(dumps(found, ensure_ascii=not is_utf8()))
+            elif form == "yaml":
+                say("---")
+                emit(found, form, list)
+            else:
+                say(line)
         flush()
 
 
-def _poll_events(client: Client, key: str, since: tuple[int, float]) -> Iterator[dict[str, Any]]:
+def _poll_events(client: Client, key: str, since: tuple[int, float]) -> Iterator[list[dict[str, Any]]]:
     number, ago_s = since
     earliest_s = time.time() - ago_s if ago_s else 0.0
     wait_s = 0.0
     while True:
-        for found in client.get(f"{_query(key, number)}&wait_s={wait_s:g}", LISTEN_S + 10):
-            number = found["seq"]
-            if found["atSeconds"] >= earliest_s:
-                yield found
+        if batch := client.get(f"{_query(key, number)}&wait_s={wait_s:g}", LISTEN_S + 10):
+            number = batch[-1]["seq"]
+            yield [found for found in batch if found["atSeconds"] >= earliest_s]
         wait_s = LISTEN_S
 
 
@@ -239,9 +257,20 @@ def _query(key: str, number: int) -> str:
     return f"/v1/events?since={number}" + (f"&key={quoted(key)}" if key else "")
 
 
-def _line(found: dict[str, Any]) -> str:
-    """Use fixed column widths, because later events are not known yet."""
-    return f"{moment(found['atSeconds'])}  {found['key']:<24}  {found['reason']:<12}  {plain(found['message'])}"
+class _EventColumns:
+    """Aligns events. With --follow, a later event can widen a column, which then stays wide."""
+
+    def __init__(self) -> None:
+        self._widths = {"key": 24, "reason": len("RevisionFailed")}
+
+    def lines(self, found: list[dict[str, Any]]) -> list[str]:
+        for column, width in self._widths.items():
+            self._widths[column] = max([width, *(len(one[column]) for one in found)])
+        return [self._line(one) for one in found]
+
+    def _line(self, event: dict[str, Any]) -> str:
+        padded = (event[column].ljust(width) for column, width in self._widths.items())
+        return "  ".join((moment(event["atSeconds"]), *padded, plain(event["message"])))
 
 
 # --- status, version, image

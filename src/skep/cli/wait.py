@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from skep.blocking_http import quoted, read_json
 from skep.cli.client import Client
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, moment, plain
-from skep.cli.resources import key_named, validate_key
+from skep.cli.resources import key_named, similar_name, validate_key
 from skep.cli.tables import state_of
 
 if TYPE_CHECKING:
@@ -340,5 +340,7 @@ def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list
         return [Goal(key, 0, gone=True) for key in named]
     missing = [key for key in named if key not in views]
     if missing:
-        raise Failure(f"there is no {', no '.join(missing)}; to wait for a deletion, add --gone")
+        hints = (similar_name(views.values(), key) for key in missing)
+        hint = next(filter(None, hints), "; to wait for a deletion, add --gone")
+        raise Failure(f"there is no {', no '.join(missing)}{hint}")
     return [Goal(key, views[key]["generation"], gone=views[key]["removed"]) for key in named]

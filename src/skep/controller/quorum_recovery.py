@@ -8,7 +8,7 @@ import structlog
 
 from skep.controller.clusters import ClusterRegistry
 from skep.model.engine import EngineInfo
-from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError
+from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError, did_you_mean
 from skep.model.state import ClusterManager
 from skep.planner.quorum import majority
 from skep.ports import Engines
@@ -61,7 +61,8 @@ class Recovery:
         """Return the manager `wanted`, or the only survivor. RefusedError if recovery is impossible or needless."""
         names = await self._clusters.names()
         if cluster not in names:
-            raise NotFoundError(f"there is no cluster {cluster}; known: {', '.join(names) or 'none'}")
+            hint = did_you_mean(cluster, names) or f"; known: {', '.join(names) or 'none'}"
+            raise NotFoundError(f"there is no cluster {cluster}{hint}")
         try:
             state = await self._clusters.state(cluster)
         except NotReadyError as error:

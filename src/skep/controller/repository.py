@@ -18,7 +18,15 @@ import structlog
 
 from skep.controller import ledger
 from skep.controller.revisions import attribution, kept
-from skep.model.errors import ConflictError, NotFoundError, RefusedError, SkepError, UnavailableError, shortened
+from skep.model.errors import (
+    ConflictError,
+    NotFoundError,
+    RefusedError,
+    SkepError,
+    UnavailableError,
+    did_you_mean,
+    shortened,
+)
 from skep.model.spec import Key, Kind
 from skep.model.state import Event, Ledger, Phase, Record, Revision
 from skep.planner.restarts import RESTART_CAP_S
@@ -82,8 +90,15 @@ class SpecCatalog:
     async def require(self, key: Key) -> SpecDocument:
         document = await self.get(key)
         if document is None:
-            raise NotFoundError(f"there is no {key.kind} {key.name}")
+            raise await self._not_found(key)
         return document
+
+    async def _not_found(self, key: Key) -> NotFoundError:
+        """Suggests an object of the other kind with this name, or else a similar name."""
+        keys = [document.key for document in await self.list()]
+        hint = next((f"; did you mean the {one.kind} {one.name}?" for one in keys if one.name == key.name), "")
+        hint = hint or did_you_mean(key.name, (one.name for one in keys if one.kind is key.kind))
+        return NotFoundError(f"there is no {key.kind} {key.name}{hint}")
 
     async def sound(self, key: Key) -> SpecDocument:
         """Like `require`, but raises RefusedError if the spec is unreadable."""
@@ -188,7 +203,7 @@ class SpecCatalog:
         """
         stored = await self._store.get(spec_path(key))
         if stored is None:
-            raise NotFoundError(f"there is no {key.kind} {key.name}")
+            raise await self._not_found(key)
         before = await self._with_identity(self._document(stored))
         if before.removed and not again and not before.fault:
             return before

@@ -1,5 +1,6 @@
 """Error types, distinguished by how the caller should react."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 TEXT_MAX = 4000
@@ -10,6 +11,15 @@ def shortened(text: str, most: int = TEXT_MAX) -> str:
     """Cut the middle out of a long text. The start usually says what failed, and the end says why."""
     head = most // 5
     return text if len(text) <= most else f"{text[:head]}…{text[head + 1 - most :]}"
+
+
+def did_you_mean(name: str, known: Iterable[str]) -> str:
+    """The end of an error about an unknown name: `; did you mean web?`. Empty if no known name is similar."""
+    from difflib import get_close_matches  # noqa: PLC0415 - slow to import
+
+    spellings = {one.casefold(): one for one in known}
+    close = get_close_matches(name.casefold(), spellings, n=1)
+    return f"; did you mean {spellings[close[0]]}?" if close else ""
 
 
 class SkepError(Exception):

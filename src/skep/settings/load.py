@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from skep.model.engine import StaticCluster, TlsFiles
-from skep.model.errors import Fault, InvalidError
+from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, NodeEndpoint, Setting, Settings, Value
 from skep.settings.folders import default_state_dir
 from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, node_template_fault, without_password
@@ -156,10 +156,7 @@ def _tables(table: Given | None, faults: list[Fault]) -> dict[str, _Read[Mapping
 
 
 def _suggestion(name: str, known: Sequence[str]) -> str:
-    from difflib import get_close_matches  # noqa: PLC0415 - slow to import
-
-    close = get_close_matches(name.lower().replace("-", "_"), known, n=1)
-    return f"; did you mean {close[0]}?" if close else ""
+    return did_you_mean(name.replace("-", "_"), known)
 
 
 def _unknown_cluster_key(key: str, given: Given) -> Fault:

@@ -326,6 +326,36 @@ SIMILARITY_MIN = 0.75
 GUESSED_MAX = 40
 """Longer field names get no suggestion."""
 
+_SYNONYMS = {
+    "Count": ("replicas", "scale", "instances", "size"),
+    "Size": ("replicas", "count", "instances"),
+    "Name": ("containername",),
+    "ID": ("name",),
+    "Command": ("entrypoint",),
+    "Args": ("cmd", "arguments"),
+    "Env": ("environment",),
+    "Ports": ("publish",),
+    "Mounts": ("volumes", "volume", "volumemounts", "tmpfs"),
+    "Constraints": ("placement", "nodeselector", "affinity"),
+    "Resources": ("cpus", "memory", "memlimit", "limits"),
+    "Reservations": ("requests",),
+    "HealthCheck": ("livenessprobe", "readinessprobe"),
+    "StopGrace": ("stopgraceperiod", "terminationgraceperiodseconds"),
+    "User": ("runasuser",),
+    "Restart": ("restartpolicy",),
+    "Policy": ("condition",),
+    "Updating": ("updateconfig", "strategy", "updatestrategy", "rollingupdate"),
+    "MaxUnavailable": ("parallelism",),
+    "MinReady": ("minreadyseconds", "monitor", "delay"),
+    "Target": ("containerport", "targetport", "mountpath", "destination"),
+    "Published": ("hostport", "nodeport"),
+    "Interval": ("periodseconds",),
+    "Timeout": ("timeoutseconds",),
+    "Retries": ("failurethreshold",),
+    "StartPeriod": ("initialdelayseconds",),
+}
+"""The names of fields in Compose, Kubernetes and Docker, in lower case without separators. Used for suggestions."""
+
 _NATIVE = {tuple: Shape.LIST, dict: Shape.OBJECT}
 
 
@@ -488,9 +518,19 @@ def _unknown(model: type[Properties], items: Sequence[Field], path: Path) -> lis
     return faults
 
 
+def _suggested_field(aliases: Mapping[str, str], written: str) -> str:
+    """The field that other tools call `written`, or else a field with a similar name. Empty if there is none."""
+    bare = written.casefold().replace("_", "").replace("-", "")
+    for name in aliases.values():
+        if bare in _SYNONYMS.get(name, ()):
+            return name
+    close = get_close_matches(written.casefold(), aliases, 1, SIMILARITY_MIN)
+    return aliases[close[0]] if close else ""
+
+
 def _unknown_field(aliases: Mapping[str, str], item: Field, path: Path) -> Fault:
-    close = get_close_matches(item.name.casefold(), aliases, 1, SIMILARITY_MIN) if len(item.name) <= GUESSED_MAX else []
-    told = f"did you mean {aliases[close[0]]}?" if close else f"valid fields are {listed(tuple(aliases.values()))}"
+    meant = _suggested_field(aliases, item.name) if len(item.name) <= GUESSED_MAX else ""
+    told = f"did you mean {meant}?" if meant else f"valid fields are {listed(tuple(aliases.values()))}"
     return Fault(f"unknown field; {told}", under(path, item.name), "", item.line)
 
 
