@@ -3,6 +3,7 @@
 import json
 import select
 import socket
+import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -12,6 +13,7 @@ import pytest
 
 from skep.api.server import SEND_BYTES, ServerTimeouts
 from skep.model.state import Event
+from skep.specs.parse import SourceFile, prepared
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Answer, Running, running
 
@@ -150,19 +152,25 @@ def _until(ask: Callable[[], Answer], status: int) -> Answer:
     return answer
 
 
-SLOW = json.dumps({"files": [{"name": "a.yaml", "text": "a: !" + "x" * 250_000}] * 2}).encode()
-"""A second of reading for each file."""
+def test_others_are_answered_while_a_hostile_file_is_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    reading, answered = threading.Event(), threading.Event()
 
+    def read_until_answered(file: SourceFile) -> SourceFile:
+        reading.set()
+        assert answered.wait(60)
+        return prepared(file)
 
-def test_others_are_answered_while_a_hostile_file_is_read(tmp_path: Path) -> None:
+    monkeypatch.setattr("skep.api.routes.prepared", read_until_answered)
+    body = json.dumps({"files": [{"name": "a.yaml", "text": "a: !x"}]}).encode()
     with running(FrontDouble([GROUP, WORKLOAD]), tmp_path / "s") as server, ThreadPoolExecutor(1) as pool:
-        hostile = pool.submit(server.ask, "POST", "/v1/check", SLOW, {"Content-Type": "application/json"})
-        answered = 0
-        while not hostile.done():
+        hostile = pool.submit(server.ask, "POST", "/v1/check", body, {"Content-Type": "application/json"})
+        try:
+            assert reading.wait(60)
             assert server.request("GET", "/v1/status")[0] == 200
-            answered += 1
+            assert not hostile.done()
+        finally:
+            answered.set()
         assert hostile.result().status == 422
-    assert answered >= 10
 
 
 def test_a_server_stops_while_it_reads_many_hostile_files(tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+from collections.abc import Coroutine
 from pathlib import Path
 
 import pytest
@@ -54,6 +55,19 @@ async def test_a_program_that_hangs_is_ended(fake: Bench) -> None:
     fake.folder.mkdir()
     with pytest.raises(UnavailableError, match=r"state made no progress for 0\.1 s"):
         await fake.plugin(Timeouts(read_s=0.1, end_s=0.1)).describe({})
+
+
+async def test_an_exit_just_before_the_interrupt_is_a_timeout(fake: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def time_out_at_exit(waiting: Coroutine[None, None, int], pid: int, _timeout_s: float) -> int:
+        waiting.close()
+        await asyncio.to_thread(os.waitid, os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # the interrupt reaps it
+        raise TimeoutError
+
+    monkeypatch.setattr("skep.plugins.terraform.program.unless_idle", time_out_at_exit)
+    fake.program.write_text("#!/bin/sh\n")
+    fake.folder.mkdir()
+    with pytest.raises(UnavailableError, match="state made no progress"):
+        await fake.plugin().describe({})
 
 
 async def test_a_program_that_is_gone_is_told(fake: Bench) -> None:
