@@ -1,4 +1,4 @@
-"""Directory locks, messages for unreadable files, and detection of changed files."""
+"""Atomic writes, locks, messages for unreadable files, and detection of changed files."""
 
 import fcntl
 import os
@@ -14,6 +14,33 @@ LOCK_WAIT_S = 10.0
 LOCK_POLL_S = 0.02
 
 
+def draft_of(path: Path) -> Path:
+    """The temporary file of `write_atomically`. A crash can leave it behind."""
+    return path.with_name(f".{path.name}.new")
+
+
+def write_atomically(path: Path, data: bytes, *, sync: bool = False) -> os.stat_result:
+    """Replaces a file in one step, with mode 0600, and returns its status. Allows one writer at a time.
+
+    Without `sync`, a power failure can leave the file empty.
+    """
+    draft = draft_of(path)
+    draft.unlink(missing_ok=True)
+    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    try:
+        with os.fdopen(descriptor, "wb") as file:
+            file.write(data)
+            file.flush()
+            if sync:
+                os.fsync(descriptor)
+            status = os.fstat(descriptor)
+        draft.replace(path)
+    except BaseException:
+        draft.unlink(missing_ok=True)
+        raise
+    return status
+
+
 @contextmanager
 def lock_folder(folder: Path, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
     """Locks a directory against other processes. Raises UnavailableError on timeout.
@@ -23,7 +50,7 @@ def lock_folder(folder: Path, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
     descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         end_s = monotonic() + wait_s
-        while not _locked(descriptor):
+        while not try_lock(descriptor):
             if monotonic() >= end_s:
                 raise UnavailableError(
                     f"another process has kept {folder} locked for {wait_s:g} s; find it with `lslocks`"
@@ -34,7 +61,8 @@ def lock_folder(folder: Path, wait_s: float = LOCK_WAIT_S) -> Iterator[None]:
         os.close(descriptor)
 
 
-def _locked(descriptor: int) -> bool:
+def try_lock(descriptor: int) -> bool:
+    """Locks an open file or directory exclusively. Returns False if it is already locked."""
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

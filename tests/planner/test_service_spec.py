@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from skep.model.json import value_at
+from skep.model.placeholders import with_workload
 from skep.model.plan import Action, ActionKind, Reason
 from skep.model.spec import FileRef, HealthCheck, Kind, Mount, Port, Resources, Restart, Rolling, WorkloadSpec
 from skep.planner.container_spec import placed
@@ -421,3 +422,8 @@ def test_an_update_names_the_fields_that_the_user_changed(spec: WorkloadSpec, fi
 
 def test_a_label_of_skep_is_named_if_nothing_else_differs() -> None:
     assert spec_fields(["Labels.skep.workload"]) == ("Labels.skep.workload",)
+
+
+def test_expanding_the_workload_name_keeps_the_rest_of_a_template() -> None:
+    rest = '{{.Task.Slot}} {{"{{"}}.Service.Name}}'
+    assert with_workload("{{.Service.Name}} {{ .Service.Name }} " + rest, "web") == "web web " + rest

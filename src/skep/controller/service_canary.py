@@ -4,12 +4,12 @@ Swarm stops an old replica as soon as its replacement starts, and a change of Mo
 can be held back within a service, so the canary runs as a separate service.
 """
 
-import re
 from collections.abc import Awaitable, Callable, Mapping
 
 from skep.controller.service_status import error_of
 from skep.model.engine import EXITED_STATES, Node, Task
 from skep.model.json import Json, JsonObject, object_at
+from skep.model.placeholders import with_workload
 from skep.model.spec import WorkloadSpec
 from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL, canary_name
 
@@ -37,7 +37,7 @@ def spec_of(service: JsonObject) -> JsonObject:
 def _with_name(value: Json, name: str) -> Json:
     """Expand {{.Service.Name}} to `name`. Swarm would expand it to the canary's name."""
     if isinstance(value, str):
-        return re.sub(r"{{ *\.Service\.Name *}}", name, value)
+        return with_workload(value, name)
     if isinstance(value, Mapping):
         return {key: _with_name(part, name) for key, part in value.items()}
     return [_with_name(part, name) for part in value] if isinstance(value, list) else value

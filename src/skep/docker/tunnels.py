@@ -6,19 +6,18 @@ has answered a ping, so that a failing tunnel reports its own error in time.
 
 import asyncio
 import contextlib
+import os
 import select
 import shlex
 import socket
 import tempfile
 from abc import ABC, abstractmethod
 from asyncio.subprocess import Process
-from collections.abc import Callable, Coroutine, Sequence
-from os import SEEK_END
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any
 
 import aiohttp
 
-from skep.docker.aiodocker_import import aiodocker
 from skep.docker.decode import UnreachableError
 from skep.http_client import BoundedResponse
 from skep.model.errors import Fault, InvalidError
@@ -31,6 +30,23 @@ if TYPE_CHECKING:
     from aiohttp.tracing import Trace
 
     from skep.docker.routes import Route
+
+
+@contextlib.contextmanager
+def _fallback_home() -> Iterator[None]:
+    """Temporarily sets HOME to `/` if the user has no home directory, as container engines do."""
+    lacks_home = os.path.expanduser("~") == "~"  # noqa: PTH111 - Path.expanduser would raise
+    if lacks_home:
+        os.environ["HOME"] = "/"
+    try:
+        yield
+    finally:
+        if lacks_home:
+            del os.environ["HOME"]
+
+
+with _fallback_home():  # the import fails without a home directory
+    import aiodocker
 
 
 GREETING_TIMEOUT_S = 9
@@ -333,7 +349,7 @@ class _SshTunnel(Tunnel):
     async def _wait(self, stderr: IO[bytes]) -> None:
         with stderr:
             await self._process.wait()
-            stderr.seek(max(0, stderr.seek(0, SEEK_END) - STDERR_BYTES))
+            stderr.seek(max(0, stderr.seek(0, os.SEEK_END) - STDERR_BYTES))
             self._stderr = stderr.read().replace(b"\r", b"")
 
     async def check_exit(self) -> None:

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import msgspec
 
-from skep.files import LOCK_WAIT_S, lock_folder
+from skep.files import LOCK_WAIT_S, lock_folder, write_atomically
 from skep.infrakit.ports import NO_KEYS, GroupDocument, LeaderStatus, StoredGroup
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError, UnavailableError
 from skep.model.json import NULL, RawJson
@@ -218,14 +218,7 @@ class FileGroupStore:
 
 def _replace(path: Path, data: bytes) -> None:
     """Replaces the file atomically and syncs it to disk."""
-    draft = path.with_name(f".{path.name}.new")
-    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    with os.fdopen(descriptor, "wb") as file:
-        os.fchmod(descriptor, 0o600)
-        file.write(data)
-        file.flush()
-        os.fsync(descriptor)
-    draft.replace(path)
+    write_atomically(path, data, sync=True)
     folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(folder)

@@ -30,6 +30,11 @@ def filled(text: str, values: Mapping[str, str]) -> str:
     return _PART.sub(lambda part: values.get(part[1], part[0]) if part[1] else "{{", text)
 
 
+def with_workload(template: str, name: str) -> str:
+    """Expand only the workload's name in a Go template. Escapes and other placeholders stay."""
+    return _PART.sub(lambda part: name if part[1] == WORKLOAD else part[0], template)
+
+
 def example(text: str) -> str:
     """Expand placeholders with sample values."""
     return filled(text, _EXAMPLES)

@@ -20,6 +20,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from skep.files import write_atomically
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
@@ -257,27 +258,14 @@ class FileInstances:
         return name
 
     def _write(self, name: str, spec: InstanceSpec, text: str) -> None:
-        fresh = self._folder / f".{name}.new"
-        fresh.unlink(missing_ok=True)  # left by a crashed process
-        descriptor = self._open_new(fresh)
+        path, data = self._folder / name, text.encode()
         try:
-            with os.fdopen(descriptor, "wb") as file:
-                file.write(text.encode())
-                file.flush()
-                status = os.fstat(descriptor)
-            fresh.replace(self._folder / name)
-            self._folder_exists.set()
-        except BaseException:
-            fresh.unlink(missing_ok=True)
-            raise
+            status = write_atomically(path, data)
+        except FileNotFoundError:
+            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            status = write_atomically(path, data)
+        self._folder_exists.set()
         self._known[name] = _Cached(_mark(status), _description(name, dict(spec.tags), spec.logical_id, status))
-
-    def _open_new(self, path: Path) -> int:
-        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
-        with suppress(FileNotFoundError):
-            return os.open(path, flags, 0o600)
-        self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        return os.open(path, flags, 0o600)
 
     async def destroy(self, instance: str) -> None:
         """Ignore invalid machine names, so that no other file is ever removed."""

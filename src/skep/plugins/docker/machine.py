@@ -15,6 +15,7 @@ import msgspec
 import structlog
 from pydantic import AfterValidator, Field, StringConstraints
 
+from skep.files import draft_of, write_atomically
 from skep.model.errors import BugError, Fault, InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceSpec
@@ -156,7 +157,7 @@ class Folder:
     def write_init(self, script: str) -> None:
         """Write the script atomically. The mode is 0600, because it may contain a join token."""
         (self.path / "failed").unlink(missing_ok=True)
-        _write(self.path / "init", script.encode())
+        write_atomically(self.path / "init", script.encode(), sync=True)
 
     def forget_init(self) -> None:
         (self.path / "init").unlink(missing_ok=True)
@@ -166,7 +167,7 @@ class Folder:
         return self.path.with_suffix(TAGS_SUFFIX)
 
     def write_tags(self, tags: Mapping[str, str]) -> None:
-        _write(self._tags_file, msgspec.json.encode(dict(tags)))
+        write_atomically(self._tags_file, msgspec.json.encode(dict(tags)), sync=True)
 
     def tags(self) -> Mapping[str, str]:
         """Return the tags added after creation. A corrupt file is removed and counts as empty."""
@@ -183,26 +184,8 @@ class Folder:
     def remove(self) -> None:
         with contextlib.suppress(FileNotFoundError):
             shutil.rmtree(self.path)
-        for file in (self._tags_file, _draft(self._tags_file)):
+        for file in (self._tags_file, draft_of(self._tags_file)):
             file.unlink(missing_ok=True)
-
-
-def _draft(path: Path) -> Path:
-    return path.with_name(f".{path.name}.new")
-
-
-def _write(path: Path, data: bytes) -> None:
-    fresh = _draft(path)
-    fresh.unlink(missing_ok=True)
-    try:
-        descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(descriptor)  # or a power failure leaves an empty file under the new name
-        fresh.replace(path)
-    finally:
-        fresh.unlink(missing_ok=True)  # left behind on a full disk
 
 
 # --- Properties

@@ -1,6 +1,5 @@
 """The working folder of the plugin `terraform`: machine files, the lock and ownership checks."""
 
-import fcntl
 import grp
 import os
 import pwd
@@ -15,6 +14,7 @@ from pathlib import Path
 
 import structlog
 
+from skep.files import try_lock, write_atomically
 from skep.model.errors import RefusedError, UnavailableError
 from skep.plugins.terraform.resource import Machine, decoded, init_in
 from skep.ports import Clock
@@ -117,15 +117,7 @@ class TerraformFolder:
 
     def _write(self, name: str, text: bytes) -> None:
         self._mkdir(self.path)
-        fresh = self.path / f".{name}.new"
-        fresh.unlink(missing_ok=True)
-        try:
-            descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-            with os.fdopen(descriptor, "wb") as file:
-                file.write(text)
-            fresh.replace(self.path / name)
-        finally:
-            fresh.unlink(missing_ok=True)  # left behind on a full disk
+        write_atomically(self.path / name, text)
 
     def set_going(self, name: str) -> None:
         """Hide the file from Terraform, but keep it until the machine is destroyed."""
@@ -185,7 +177,7 @@ class TerraformFolder:
 
     async def _wait_for(self, descriptor: int) -> None:
         end_s = self._clock.monotonic_s() + LOCK_WAIT_S
-        while not _try_lock(descriptor):
+        while not try_lock(descriptor):
             if self._clock.monotonic_s() >= end_s:
                 raise UnavailableError(
                     f"{self.path} has been locked for {LOCK_WAIT_S:g} s; check which process has "
@@ -319,11 +311,3 @@ def _remove(path: Path) -> None:
         shutil.rmtree(path, ignore_errors=True)
     else:
         path.unlink(missing_ok=True)
-
-
-def _try_lock(descriptor: int) -> bool:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return False
-    return True

@@ -4,7 +4,6 @@ The layout is InfraKit's, plus a marker for unfinished operations (infrakit-comp
 """
 
 import errno
-import fcntl
 import json
 import os
 import re
@@ -17,6 +16,7 @@ from pathlib import Path
 
 import msgspec
 
+from skep.files import try_lock, write_atomically
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import Json, RawJson
 from skep.plugins.file import compact_properties
@@ -357,17 +357,11 @@ class Folders:
         """Lock the machine across processes. Raise UnavailableError if it is already locked."""
         descriptor = os.open(self.path(name), os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
-            _lock(descriptor, name)
+            if not try_lock(descriptor):
+                raise UnavailableError(f"another process has locked machine {name}")
             yield
         finally:
             os.close(descriptor)
-
-
-def _lock(descriptor: int, name: str) -> None:
-    try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError as error:
-        raise UnavailableError(f"another process has locked machine {name}") from error
 
 
 def notes_folder(folder: Path, given: str) -> Path:
@@ -423,17 +417,7 @@ def _stage(marker: str | None) -> Stage:
 
 
 def _write(path: Path, text: str) -> None:
-    """Write a file atomically, with mode 0600."""
-    fresh = path.with_name(f".{path.name}.new")
-    fresh.unlink(missing_ok=True)
-    descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(text.encode(errors="replace"))
-        fresh.replace(path)
-    except BaseException:
-        fresh.unlink(missing_ok=True)
-        raise
+    write_atomically(path, text.encode(errors="replace"))
 
 
 def _text(path: Path) -> str | None:
