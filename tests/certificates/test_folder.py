@@ -249,6 +249,12 @@ def test_without_a_ca_it_is_told_how_to_make_one(tmp_path: Path) -> None:
     assert not folder.path.exists()
 
 
+def test_renew_suggests_a_similar_name(folder: CertificateFolder) -> None:
+    client(folder, "deploy")
+    with pytest.raises(InvalidError, match=r"no such certificate; did you mean deploy\?"):
+        folder.renew(["delpoy"], NOW_S)
+
+
 def _encrypted(folder: CertificateFolder) -> None:
     key = folder.path / "ca-key.pem"
     openssl("pkey", "-in", key, "-out", f"{key}.new", "-aes128", "-passout", "pass:secret")

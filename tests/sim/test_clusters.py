@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from skep.model.engine import StaticCluster
-from skep.model.errors import RefusedError
+from skep.model.errors import NotFoundError, RefusedError
 from skep.model.machine import InstanceSpec
 from skep.model.spec import Key
 from skep.specs.parse import SourceFile
@@ -113,6 +113,8 @@ def test_a_swarm_of_the_settings_that_lost_its_majority_is_recovered() -> None:
         for machine in made[1:]:
             sim.world.vanish(machine)
         await sim.clock.sleep(60.0)
+        with pytest.raises(NotFoundError, match=r"there is no cluster pord; did you mean prod\?"):
+            await sim.core.recover("pord", "", "sim", confirmed=True)
         view = await sim.core.recover("prod", "", "sim", confirmed=True)
         assert (view.manager, view.managers, view.group) == (made[0].id, 3, "")
         await sim.until(lambda views: all(v.converged for v in views) and sim.world.running("web") == 5, 120)
