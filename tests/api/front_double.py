@@ -9,6 +9,7 @@ from dataclasses import replace
 from skep.api.control_plane_api import ImageName, Info, LogStream
 from skep.controller.overview.feed import Feed
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
+from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
@@ -27,8 +28,10 @@ from skep.model.views import (
     RecoveryView,
     RevisionView,
 )
+from skep.ports import Attach
 from skep.specs.parse import SourceFile
 from tests.fakes.logs import LogCluster
+from tests.fakes.process import EchoProcess
 
 GROUP = KeyView(
     key="group/workers",
@@ -98,6 +101,7 @@ class FrontDouble:
         self.log: list[Event] = []
         self.news = asyncio.Condition()
         self.polls = 0
+        self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
 
     def info(self) -> Info:
@@ -115,6 +119,13 @@ class FrontDouble:
         self._ask()
         self.adopted, self.kind, self.resolved = options.adopt, options.kind, options.resolve
         return tuple(self._plan(name, count) for name, count in _documents(files))
+
+    async def exec(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
+        self._ask(who)
+        self.processes.append(EchoProcess(request))
+        async with self.processes[-1] as process:
+            await attach(ExecTarget(name, "node-1", "c0ffee"), process)
+            return await process.result()
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
         self._ask()

@@ -8,6 +8,7 @@ from typing import Any, Literal, Protocol, TypeVar
 from fastapi import Request
 
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
+from skep.model.exec import ExecRequest, ExecResult
 from skep.model.logs import LogBatch, LogOptions, LogSource
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
@@ -22,6 +23,7 @@ from skep.model.views import (
     RecoveryView,
     RevisionView,
 )
+from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse, require_one
 
 ImageName = Literal["node", "example"]
@@ -149,6 +151,9 @@ class ControlPlaneApi(Protocol):
     async def recover(self, cluster: str, manager: str, who: str, why: str = "", *, confirmed: bool) -> RecoveryView:
         """Recover a Swarm without quorum from `manager`, or from its only surviving manager. Without `confirmed`, only
         report which manager would be used (semantics.md 4.8)."""
+
+    async def exec(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
+        """Run a command in a replica, or in any running replica of a workload. Returns when the command ends."""
 
     async def build_image(self, which: ImageName) -> str:
         """Build the image on the local engine, and return its name."""

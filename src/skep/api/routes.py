@@ -14,6 +14,7 @@ from pydantic.alias_generators import to_pascal
 from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal, until_stop
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
 from skep.api.events import SEQ_MAX, stream_router
+from skep.api.exec import add_exec_routes
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.logs import logs_router
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
@@ -268,6 +269,7 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     for kind in Kind:
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
+    add_exec_routes(app, front)
     app.include_router(state_manager_router(front, reading))
     app.include_router(health_router(front))
     app.include_router(_document_router(app), prefix="/v1")

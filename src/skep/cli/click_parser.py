@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
 import skep
+from skep.blocking_http import quoted
 from skep.cli.client import Client, socket_path
 from skep.cli.commands import COMMANDS, SECTIONS, Command, Parameter
 from skep.cli.output import Failure, say
@@ -105,7 +107,7 @@ class TableCommand(click.Command):
             callback=lambda **values: (row, {**values, **self._passed}),
             help=_help(row),
         )
-        self._passed: dict[str, Any] = {row.passes_on: ()} if row.passes_on else {}
+        self._passed: dict[str, Any] = {}
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         if not self.row.settings:
@@ -116,10 +118,7 @@ class TableCommand(click.Command):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split off the words after `--`, which Click would treat as positional arguments."""
-        if self.row.passes_on and "--" in args:
-            at = args.index("--")
-            self._passed = {self.row.passes_on: tuple(args[at + 1 :])}
-            args = args[:at]
+        args, self._passed = self.row.split(args)
         return super().parse_args(ctx, args)
 
     def make_context(self, *args: Any, **options: Any) -> click.Context:
@@ -183,6 +182,9 @@ cli = click.command(
 ASK_S = 0.5
 """Timeout for completing names. It is short because the user is waiting at the prompt."""
 
+REPLICAS_ASK_S = 2.0
+"""The server may take a second to refresh a workload's replicas."""
+
 
 def completion(shell: str) -> None:
     """Print the shell completion script.
@@ -208,7 +210,8 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
     """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
     try:
         client = Client(socket_path(values.get("socket"), values.get("state_dir")))
-        return sorted(name for name in _names(client, kind) if name.startswith(begun))
+        names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
+        return sorted(name for name in names if name.startswith(begun))
     except Failure:
         return []
 
@@ -218,3 +221,13 @@ def _names(client: Client, kind: str) -> list[str]:
         status = client.get("/v1/status", ASK_S)
         return [view["key"] for view in (*status["groups"], *status["workloads"])]
     return [view["name"] for view in client.get(f"/v1/{kind}s", ASK_S)]
+
+
+def _replica_names(client: Client, begun: str) -> list[str]:
+    """Workloads and, after a dot, their replicas. The replicas of a global workload are named after their nodes."""
+    workloads, workload = _names(client, "workload"), begun.partition(".")[0]
+    if "." not in begun or workload not in workloads:
+        return workloads
+    rows = client.get(f"/v1/workloads/{quoted(workload)}", REPLICAS_ASK_S)["members"]
+    names = {f"{workload}.{row['node']}" if row["slot"] == workload else row["slot"] for row in rows}
+    return [name for name in names if re.fullmatch(r"[\w.-]+", name)]

@@ -62,7 +62,7 @@ class Parameter:
 
     name: the function's keyword. convert: parses the text, or raises ValueError. choices: allowed values; the first is
     an option's default. many: collects a tuple. switch: takes no value. completes: the kind of names for shell
-    completion (group, workload, key or cluster).
+    completion (group, workload, replica, key or cluster).
     """
 
     def __init__(
@@ -90,6 +90,7 @@ class Command:
 
     fixed: extra keyword arguments. client: the function also gets a Client. settings: accepts the server's flags.
     failure_code: replaces exit codes 1 and 2 for errors. passes_on: the keyword that receives the words after `--`.
+    runs_command: those words may also start at the second argument, without `--`, as in `docker exec`.
     """
 
     def __init__(
@@ -102,11 +103,34 @@ class Command:
         settings: bool = False,
         failure_code: int | None = None,
         passes_on: str = "",
+        runs_command: bool = False,
     ) -> None:
         self.path, self.function, self.fixed = tuple(path.split()), function, dict(fixed or {})
         self.parameters = (*parameters, *CONNECTION) if client else parameters
         self.client, self.settings, self.failure_code = client, settings, failure_code
-        self.passes_on = passes_on
+        self.passes_on, self.runs_command = passes_on, runs_command
+
+    def split(self, words: list[str]) -> tuple[list[str], dict[str, Any]]:
+        """Separate this command's own words from those that it passes on, which are returned under their keyword."""
+        if not self.passes_on:
+            return words, {}
+        has_argument, rest = False, enumerate(words)
+        for at, word in rest:
+            if word == "--":
+                return words[:at], {self.passes_on: tuple(words[at + 1 :])}
+            if self._awaits_value(word):
+                next(rest, None)
+            elif word[:1] != "-" and self.runs_command:
+                if has_argument:
+                    return words[:at], {self.passes_on: tuple(words[at:])}
+                has_argument = True
+        return words, {self.passes_on: ()}
+
+    def _awaits_value(self, word: str) -> bool:
+        """Whether the next word is this option's value, as after `--user`, `-u` or `-itu`."""
+        switches = "".join(flag[1] for one in self.parameters if one.switch for flag in one.flags if len(flag) == 2)
+        flag = word[:1] + word[1:].lstrip(switches)
+        return any(flag in one.flags and not one.switch for one in self.parameters)
 
     def load(self) -> Callable[..., int | None]:
         """Import the function on demand. The function returns an exit code or None."""
@@ -130,6 +154,9 @@ WAIT_S = 600.0
 
 PLAN_FAILED = 255
 """1 means that there are changes."""
+
+EXEC_FAILED = 125
+"""As in `docker run`. Lower codes belong to the command."""
 
 DAYS_MAX = 36_500
 """A hundred years. More is probably a typo."""
@@ -237,7 +264,7 @@ ONCE = Parameter("once", "--once", switch=True, help="Print the whole overview a
 PRETEND = Parameter("pretend", "--pretend", switch=True, help="Show the plan and change nothing.")
 
 WORKLOAD_LOGS = (
-    Parameter("name", metavar="NAME[.REPLICA]", completes="workload"),
+    Parameter("name", metavar="NAME[.REPLICA]", completes="replica"),
     Parameter("follow", "-f", "--follow", switch=True, help="Keep printing new output, also of new replicas."),
     Parameter(
         "since",
@@ -251,6 +278,20 @@ WORKLOAD_LOGS = (
     Parameter("timestamps", "-t", "--timestamps", switch=True, help="Show the time of each line, in UTC."),
     Parameter("no_prefix", "--no-prefix", switch=True, help="Omit the replica and node before each line."),
     _output_option("text", "json"),
+)
+
+EXEC = (
+    Parameter("name", metavar="NAME[.REPLICA] [--] [COMMAND…]", completes="replica"),
+    Parameter(
+        "interactive", "-i", "--interactive", switch=True, help="Forward the keyboard even if the output is redirected."
+    ),
+    Parameter("tty", "-t", "--tty", switch=True, help="Always allocate a terminal."),
+    Parameter("no_tty", "-T", "--no-tty", switch=True, help="Never allocate a terminal."),
+    Parameter("user", "-u", "--user", metavar="USER[:GROUP]", default="", help="User to run as, by name or ID."),
+    Parameter("workdir", "-w", "--workdir", metavar="PATH", default="", help="Working directory in the container."),
+    Parameter(
+        "environment", "-e", "--env", metavar="NAME[=VALUE]", many=True, help="Environment variable. May be repeated."
+    ),
 )
 
 SUBMIT = (
@@ -340,6 +381,7 @@ COMMANDS = (
         SINCE,
         OUTPUT,
     ),
+    Command("exec", "exec:exec_command", *EXEC, failure_code=EXEC_FAILED, passes_on="command", runs_command=True),
     Command("events", "status:events", FOLLOW, SINCE, OUTPUT),
     Command(
         "group commit",
@@ -442,8 +484,8 @@ def read(arguments: list[str]) -> tuple[Command, dict[str, Any]] | None:
     if command is None or command.settings:
         return None
     try:
-        passed: dict[str, Any] = {command.passes_on: ()} if command.passes_on else {}
-        return command, {**_values(command.parameters, arguments[len(command.path) :]), **passed}
+        words, passed = command.split(arguments[len(command.path) :])
+        return command, {**_values(command.parameters, words), **passed}
     except (_NeedsClickError, ValueError):
         return None
 

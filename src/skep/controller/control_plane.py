@@ -22,6 +22,7 @@ from skep.controller.container_inventory import CLASSIC_AGE_S
 from skep.controller.container_workloads import ContainerBackend
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
+from skep.controller.exec_sessions import ExecSessions
 from skep.controller.group_readiness import GroupReadiness, KeyState
 from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.stream import CanaryLog, MergedLog, WorkloadLogs
@@ -42,6 +43,7 @@ from skep.controller.views import ViewCache, after_losses, described, formed_vie
 from skep.controller.worker import WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
+from skep.model.exec import ExecRequest, ExecResult
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.plan import NoteKind
@@ -59,7 +61,7 @@ from skep.model.views import (
     RevisionView,
 )
 from skep.planner.draft import BURST_MAX
-from skep.ports import Clock, Engines, InstancePlugin, Plugins, Secrets, Store
+from skep.ports import Attach, Clock, Engines, InstancePlugin, Plugins, Secrets, Store
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
 
@@ -158,6 +160,7 @@ class ControlPlane:
         world.wakeups.listeners.append(self._monitor.cluster_changed)
         log_connections = LogConnections(self.node_engines.of_replica, world.clusters.manager)
         self._logs = WorkloadLogs(self.replicas, log_connections, world.clock)
+        self._exec = ExecSessions(self.replicas, self.node_engines, self._event_log, world.clock, world.rng)
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
@@ -170,6 +173,7 @@ class ControlPlane:
         term = await self._world.store.acquire(holder)
         await self._world.clusters.begin(term)
         await self._event_log.load()
+        self._exec.end_interrupted()
         records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
         keys = [document.key for document in await self._catalog.list()]
         await records.recall(set(keys))
@@ -370,6 +374,9 @@ class ControlPlane:
         change = await self._commands.resume(key, who, why)
         await self._event_log.flush()
         return change
+
+    async def exec(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
+        return await self._exec.run(name, request, who, attach)
 
     # --- Queries
 

@@ -1,0 +1,261 @@
+"""`skep exec`: connects this terminal, or this process's pipes, to a command in a replica."""
+
+from __future__ import annotations
+
+import errno
+import json
+import os
+import select
+import signal
+import socket
+import termios
+import tty as terminal_modes
+from contextlib import ExitStack, contextmanager, suppress
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
+
+from skep.cli.output import ConnectionLost, Failure
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from skep.cli.client import Client
+
+STDIN, STDOUT, STDERR = 0, 1, 2
+CHUNK = 64 * 1024
+
+SILENCE_S = 90.0
+"""The server pings every 20 s. A longer silence means that it hangs."""
+
+SERVER_STOPS = 1012
+"""The WebSocket close code of a server that shuts down."""
+
+
+def exec_command(
+    client: Client,
+    name: str,
+    command: Sequence[str] = (),
+    *,
+    interactive: bool = False,
+    tty: bool = False,
+    no_tty: bool = False,
+    user: str = "",
+    workdir: str = "",
+    environment: Sequence[str] = (),
+) -> int:
+    """Run a command or a shell in a replica.
+
+    NAME is a replica, such as web.3 or agent.NODE, or a workload, which selects a running replica. Without a COMMAND,
+    skep opens a shell. The command gets a terminal if stdin and stdout are terminals.
+
+    The exit code is the command's own, 126 if it cannot start, 127 if it is not found, and 125 if skep fails.
+
+    \b
+    Examples:
+      skep exec web.3
+      skep exec -u root -w /etc web -- ls -l
+      skep exec db.1 -- pg_dump shop > shop.sql
+      skep exec db.1 -- psql shop < shop.sql
+    """
+    if tty and no_tty:
+        raise Failure("--tty and --no-tty cannot be combined")
+    _open_standard_streams()
+    has_keyboard = os.isatty(STDIN)
+    tty = tty or (not no_tty and has_keyboard and os.isatty(STDOUT))
+    # In `skep exec web -- cat log | less`, the keyboard belongs to less.
+    stdin = interactive or tty or not has_keyboard or not command
+    start = {"command": command, "tty": tty, "stdin": stdin, "user": user, "workdir": workdir}
+    with socket.socket(socket.AF_UNIX) as connection, _handled_signals() as signals:
+        client.connect(connection)
+        session = _Session(client, connection, name, {**start, "env": _variables(environment)})
+        last = session.run(signals)
+    if last["type"] == "error":
+        raise Failure(last["error"])
+    if last["error"]:
+        Failure(f"{session.replica}: {last['error']}").show()
+    return int(last["code"])
+
+
+def _variables(words: Sequence[str]) -> list[str]:
+    """As in docker, a name without a value takes this process's value, and is skipped if there is none."""
+    return [
+        word if "=" in word else f"{word}={os.environ[word]}" for word in words if "=" in word or word in os.environ
+    ]
+
+
+class _Session:
+    """One WebSocket. A single loop serves both directions, so that blocked input never stops the output."""
+
+    def __init__(self, client: Client, connection: socket.socket, name: str, start: dict[str, Any]) -> None:
+        from websockets.client import ClientProtocol  # noqa: PLC0415 - slow to import
+        from websockets.uri import parse_uri  # noqa: PLC0415
+
+        self.replica = name
+        self._client, self._socket, self._start = client, connection, start
+        self._protocol = ClientProtocol(parse_uri(f"ws://skep/v1/workloads/{quote(os.fsencode(name), safe='')}/exec"))
+        self._terminal = ExitStack()
+        self._unsent = b""
+        self._requested = self._reads_stdin = False
+        self._last: dict[str, Any] | None = None
+
+    def run(self, signals: int) -> dict[str, Any]:
+        """Return the server's last message, `exit` or `error`. `signals` becomes readable when the window changes."""
+        self._socket.setblocking(False)
+        self._protocol.send_request(self._protocol.connect())
+        server = self._socket.fileno()
+        with self._terminal:
+            while self._last is None:
+                self._unsent += b"".join(self._protocol.data_to_send())
+                sources = [server, signals, *([STDIN] if self._reads_stdin and not self._unsent else [])]
+                readable, writable, _ = select.select(sources, [server] if self._unsent else [], [], SILENCE_S)
+                if not readable and not writable and not select.select([server], [], [], 0)[0]:  # after Ctrl-Z
+                    raise self._client.failure(TimeoutError(), SILENCE_S)
+                if signals in readable and os.read(signals, CHUNK) and self._requested and self._start["tty"]:
+                    self._queue("resize", **_window_size())
+                if STDIN in readable:
+                    self._read_stdin()
+                if writable:
+                    self._send()
+                if server in readable:
+                    self._receive()
+        return self._last
+
+    def _queue(self, kind: str, **fields: Any) -> None:
+        try:
+            self._protocol.send_text(json.dumps({"type": kind, **fields}, ensure_ascii=False).encode())
+        except UnicodeEncodeError:
+            raise Failure("the command and its options must be valid UTF-8") from None
+
+    def _read_stdin(self) -> None:
+        try:
+            data = os.read(STDIN, CHUNK)
+        except BlockingIOError:
+            return
+        except OSError as error:
+            if error.errno != errno.EBADF:  # nohup opens stdin for writing
+                raise Failure(f"cannot read standard input: {error.strerror}") from error
+            data = b""
+        if data:
+            self._protocol.send_binary(data)
+        else:
+            self._reads_stdin = False
+            self._queue("eof")
+
+    def _send(self) -> None:
+        try:
+            self._unsent = self._unsent[self._socket.send(self._unsent) :]
+        except BlockingIOError:
+            return
+        except OSError:  # the server's last messages may still be unread
+            self._unsent, self._reads_stdin = b"", False
+
+    def _receive(self) -> None:
+        from websockets.frames import Frame, Opcode  # noqa: PLC0415 - slow to import
+
+        data = b""
+        with suppress(ConnectionError):
+            data = self._socket.recv(4 * CHUNK)
+        self._protocol.receive_data(data)
+        for event in self._protocol.events_received():
+            if not isinstance(event, Frame):
+                self._on_handshake()
+            elif event.opcode is Opcode.BINARY:
+                _write(STDERR if event.data[0] == STDERR else STDOUT, memoryview(event.data)[1:])
+            elif event.opcode is Opcode.TEXT:
+                self._on_message(json.loads(bytes(event.data)))
+        close = self._protocol.close_rcvd
+        if self._last is None and (close or not data or self._protocol.parser_exc):
+            reason = "it is shutting down" if close and close.code == SERVER_STOPS else close or "it stopped"
+            note = "; the command may still be running" if self._requested else ""
+            raise ConnectionLost(f"lost the connection to the server at {self._client.path}: {reason}{note}")
+
+    def _on_handshake(self) -> None:
+        if self._protocol.handshake_exc is not None:
+            raise Failure(f"the server at {self._client.path} does not support exec: upgrade and restart it")
+        self._queue("start", **self._start, **_window_size())
+        self._requested = True
+
+    def _on_message(self, message: dict[str, Any]) -> None:
+        if message["type"] == "started":
+            self.replica, self._reads_stdin = message["replica"], self._start["stdin"]
+            if self._start["tty"] and os.isatty(STDIN):
+                self._terminal.enter_context(_raw_mode())
+            if self._start["tty"] and os.isatty(STDOUT):
+                self._terminal.callback(self._reset_screen)
+        elif message["type"] in ("exit", "error"):
+            self._last = message
+
+    def _reset_screen(self) -> None:
+        """Clean up after a program that was cut off or killed."""
+        code = self._last.get("code") if self._last else None
+        if code is None or code == 128 + signal.SIGKILL:
+            with suppress(OSError):
+                os.write(STDOUT, RESET_SCREEN)
+
+
+# --- The terminal
+
+RESET_SCREEN = (
+    b"\x1b7\x1b[r\x1b[?1049l\x1b8"  # no scroll region; the normal screen, without moving its cursor
+    b"\x1b[0m\x1b[?25h\x1b[?7h"  # default colours, a visible cursor, line wrap
+    b"\x1b[?1l\x1b>\x1b[?2004l"  # normal cursor keys, keypad and paste
+    b"\x1b[?1000l\x1b[?1002l\x1b[?1003l\x1b[?1004l\x1b[?1006l\r\n"  # no mouse and focus reports
+)
+
+
+def _open_standard_streams() -> None:
+    """Open closed streams on /dev/null. Otherwise the socket would get their number."""
+    while (descriptor := os.open(os.devnull, os.O_RDWR)) <= STDERR:
+        pass
+    os.close(descriptor)
+
+
+def _write(descriptor: int, data: memoryview) -> None:
+    """Write everything. While this blocks, the server stops reading from the command."""
+    while data:
+        try:
+            data = data[os.write(descriptor, data) :]
+        except BlockingIOError:
+            select.select([], [descriptor], [])
+        except BrokenPipeError:
+            raise
+        except OSError as error:
+            raise Failure(f"cannot write the output: {error.strerror}") from error
+
+
+def _window_size() -> dict[str, int]:
+    for descriptor in (STDOUT, STDIN):
+        with suppress(OSError):
+            columns, rows = os.get_terminal_size(descriptor)
+            return {"rows": rows, "columns": columns}
+    return {"rows": 0, "columns": 0}
+
+
+@contextmanager
+def _raw_mode() -> Iterator[None]:
+    """Pass all keys to the command, including Ctrl-C and those already typed."""
+    saved = termios.tcgetattr(STDIN)
+    try:
+        terminal_modes.setraw(STDIN, termios.TCSANOW)
+        yield
+    finally:
+        with suppress(termios.error):  # the terminal may have been closed
+            termios.tcsetattr(STDIN, termios.TCSANOW, saved)
+
+
+@contextmanager
+def _handled_signals() -> Iterator[int]:
+    """Yield a descriptor that SIGWINCH makes readable. Fatal signals raise SystemExit, which restores the terminal."""
+
+    def handle(number: int, frame: object) -> None:
+        if number != signal.SIGWINCH:
+            raise SystemExit(128 + number)
+
+    with ExitStack() as stack:
+        reader, writer = map(stack.enter_context, socket.socketpair())
+        writer.setblocking(False)
+        stack.callback(signal.set_wakeup_fd, signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False))
+        for number in (signal.SIGWINCH, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
+            if signal.getsignal(number) != signal.SIG_IGN:
+                stack.callback(signal.signal, number, signal.signal(number, handle))
+        yield reader.fileno()
