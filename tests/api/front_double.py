@@ -19,11 +19,15 @@ from skep.model.views import (
     ApplyOptions,
     ChangeView,
     ClusterView,
+    DrainEffectView,
     EffectView,
     FieldView,
     KeyView,
     Listed,
     MemberView,
+    NodeChangeView,
+    NodeListView,
+    NodeView,
     PlanView,
     RecoveryView,
     RevisionView,
@@ -74,6 +78,8 @@ WORKLOAD = replace(
 )
 """Two of five containers run."""
 
+NODE = NodeView("n1", "worker-1", "managers", "10.20.0.2", "worker", "ready", "active", group="workers", machine="m1")
+
 PAUSED = Condition(
     ConditionType.PROGRESSING, False, "RevisionFailed", "the cluster rolled the update back", 1_795_329_000.0
 )
@@ -103,6 +109,9 @@ class FrontDouble:
         self.polls = 0
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
+        self.node_lists = deque([NodeListView((NODE,))])
+        self.drain_effects: tuple[DrainEffectView, ...] = ()
+        self.drains: list[tuple[str, str, bool, bool]] = []
 
     def info(self) -> Info:
         return Info("default", "0.1.0", "unix:///var/run/docker.sock", "/var/lib/skep", 4711)
@@ -254,6 +263,22 @@ class FrontDouble:
     async def clusters(self) -> tuple[ClusterView, ...]:
         self._ask()
         return self.known_clusters
+
+    async def nodes(self, cluster: str = "") -> NodeListView:
+        self._ask()
+        return self.node_lists.popleft() if len(self.node_lists) > 1 else self.node_lists[0]
+
+    async def drain(
+        self, node: str, cluster: str, who: str, why: str = "", *, force: bool = False, dry_run: bool = False
+    ) -> NodeChangeView:
+        self._ask(who, why)
+        self.drains.append((node, cluster, force, dry_run))
+        view = NODE if dry_run else replace(NODE, availability="draining")
+        return NodeChangeView(view, not dry_run, self.drain_effects)
+
+    async def activate(self, node: str, cluster: str, who: str, why: str = "") -> NodeChangeView:
+        self._ask(who, why)
+        return NodeChangeView(NODE, True)
 
     async def recover(self, cluster: str, manager: str, who: str, why: str = "", *, confirmed: bool) -> RecoveryView:
         self._ask(who, why)

@@ -19,6 +19,8 @@ from skep.model.views import (
     ClusterView,
     KeyView,
     Listed,
+    NodeChangeView,
+    NodeListView,
     PlanView,
     RecoveryView,
     RevisionView,
@@ -154,6 +156,17 @@ class ControlPlaneApi(Protocol):
 
     async def exec(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
         """Run a command in a replica, or in any running replica of a workload. Returns when the command ends."""
+
+    async def nodes(self, cluster: str = "") -> NodeListView:
+        """The nodes of one Swarm, or of all."""
+
+    async def drain(
+        self, node: str, cluster: str, who: str, why: str = "", *, force: bool = False, dry_run: bool = False
+    ) -> NodeChangeView:
+        """Start to drain a node. Without `force`, raises RefusedError if a service would lose availability."""
+
+    async def activate(self, node: str, cluster: str, who: str, why: str = "") -> NodeChangeView:
+        """Let a drained or paused node take replicas again. Cancels a drain in progress."""
 
     async def build_image(self, which: ImageName) -> str:
         """Build the image on the local engine, and return its name."""

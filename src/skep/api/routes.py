@@ -20,9 +20,11 @@ from skep.api.logs import logs_router
 from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
 from skep.api.overview import json_array, overview_router
 from skep.api.schemas import (
+    ActivateBody,
     ApplyBody,
     CheckBody,
     DeleteBody,
+    DrainBody,
     FileBody,
     KindName,
     PlanBody,
@@ -44,6 +46,8 @@ from skep.model.views import (
     ChangeView,
     ClusterView,
     KeyView,
+    NodeChangeView,
+    NodeListView,
     PlanView,
     RecoveryView,
     RevisionView,
@@ -263,6 +267,7 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     app.include_router(_files_router(front, reading), prefix="/v1")
     app.include_router(_status_router(front, listing), prefix="/v1")
     app.include_router(_clusters_router(front), prefix="/v1/clusters", tags=["clusters"])
+    app.include_router(_nodes_router(front), prefix="/v1/nodes", tags=["nodes"])
     app.include_router(stream_router(front), prefix="/v1")
     app.include_router(logs_router(front), prefix="/v1")
     app.include_router(overview_router(front), prefix="/v1")
@@ -353,6 +358,28 @@ def _clusters_router(front: ControlPlaneApi) -> APIRouter:
     async def recover(name: str, body: RecoverBody, request: Request) -> RecoveryView:
         """Recover a Swarm that has lost its quorum from a surviving manager."""
         return await front.recover(name, body.manager, who(request), body.why, confirmed=body.confirmed)
+
+    return router
+
+
+def _nodes_router(front: ControlPlaneApi) -> APIRouter:
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
+    change, with_body = answer(NodeChangeView), problems(415, 502)
+
+    @router.get("", response_model=answer(NodeListView), operation_id="list_nodes")
+    async def nodes(cluster: str = "") -> NodeListView:
+        """List the nodes of one Swarm, or of all."""
+        return await front.nodes(cluster)
+
+    @router.post("/{name}/drain", response_model=change, operation_id="drain_node", responses=with_body)
+    async def drain(name: str, body: DrainBody, request: Request) -> NodeChangeView:
+        """Start to drain a node. name: its hostname, ID or address, or its machine's ID or logical ID."""
+        return await front.drain(name, body.cluster, who(request), body.why, force=body.force, dry_run=body.dry_run)
+
+    @router.post("/{name}/activate", response_model=change, operation_id="activate_node", responses=with_body)
+    async def activate(name: str, body: ActivateBody, request: Request) -> NodeChangeView:
+        """Let a drained or paused node take replicas again. Cancels a drain in progress."""
+        return await front.activate(name, body.cluster, who(request), body.why)
 
     return router
 

@@ -120,6 +120,21 @@ class RollbackBody(Body):
     if_generation: IfGeneration = None
 
 
+class ActivateBody(Body):
+    """cluster: the node's cluster; defaults to searching all. why: a reason, shown in events."""
+
+    cluster: str = ""
+    why: Why = ""
+
+
+class DrainBody(ActivateBody):
+    """cluster: the node's cluster; defaults to searching all. why: a reason, shown with the node and in events.
+    force: drain even if services lose availability. dryRun: only report the effects."""
+
+    force: bool = False
+    dry_run: bool = False
+
+
 class RecoverBody(Body):
     """manager: the manager to recover from, as named in the list of clusters; defaults to the only surviving one.
     confirmed: run the recovery instead of previewing it. why: a reason, shown in events."""

@@ -11,7 +11,7 @@ import skep
 from skep.blocking_http import quoted
 from skep.cli.client import Client, socket_path
 from skep.cli.commands import COMMANDS, SECTIONS, Command, Parameter
-from skep.cli.output import Failure, say
+from skep.cli.output import Failure, plain, say
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -217,6 +217,8 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
 
 
 def _names(client: Client, kind: str) -> list[str]:
+    if kind == "node":
+        return [plain(node["name"]) for node in client.get("/v1/nodes", ASK_S)["nodes"]]
     if kind == "key":
         status = client.get("/v1/status", ASK_S)
         return [view["key"] for view in (*status["groups"], *status["workloads"])]

@@ -294,6 +294,24 @@ EXEC = (
     ),
 )
 
+NODE = Parameter("name", metavar="NODE", completes="node")
+NODE_CLUSTER = Parameter(
+    "cluster", "--cluster", metavar="NAME", default="", completes="cluster", help="Look only in this cluster."
+)
+DRAIN = (
+    Parameter("dry_run", "--dry-run", "--pretend", switch=True, help="Show the effects and change nothing."),
+    Parameter("force", "--force", switch=True, help="Drain even if services lose availability."),
+    Parameter("detach", "-d", "--detach", switch=True, help="Start the drain and exit without waiting."),
+    Parameter(
+        "timeout_s",
+        "--timeout",
+        metavar="DURATION",
+        convert=duration,
+        default=0.0,
+        help="Stop waiting after this time. The drain continues. [default: 0, no limit]",
+    ),
+)
+
 SUBMIT = (
     Parameter("source", metavar="FILE|NAME"),
     Parameter("image", "--image", metavar="IMAGE", help="Image to run. The argument is then a NAME, not a FILE."),
@@ -399,6 +417,9 @@ COMMANDS = (
     Command("workload submit", "apply:submit", *SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT),
     *_resource_commands("workload", "NAME", "rm"),
     Command("workload logs", "workload_logs:logs", *WORKLOAD_LOGS),
+    Command("node ls", "nodes:ls", NODE_CLUSTER, OUTPUT_WIDE),
+    Command("drain", "nodes:drain", NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT),
+    Command("activate", "nodes:activate", NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT),
     Command("cluster ls", "status:cluster_ls", OUTPUT),
     Command(
         "cluster describe", "status:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), OUTPUT
@@ -463,6 +484,7 @@ COMMANDS = (
 SECTIONS = {
     "group": "Manage groups of machines.",
     "workload": "Manage workloads.",
+    "node": "List the nodes of Swarms.",
     "cluster": "Show the clusters that workloads run on.",
     "plugin": "List, start and stop external plugins.",
     "certs": "Create, renew and list TLS certificates.",

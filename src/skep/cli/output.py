@@ -65,6 +65,7 @@ def _text(body: Mapping[str, Any]) -> str:
 
 COLOURS = {
     "Ready": 32,
+    "ready": 32,
     "answering": 32,
     "valid": 32,
     "running": 32,
@@ -76,6 +77,7 @@ COLOURS = {
     "Conflict": 31,
     "CrashLooping": 31,
     "lost": 31,
+    "down": 31,
     "dead": 31,
     "failed": 31,
     "rejected": 31,

@@ -48,11 +48,11 @@ def cluster_ls(client: Client, form: str) -> None:
     """
     views = client.get("/v1/clusters")
     nothing = "There are no clusters: add one with `skep serve --cluster NAME=URL`, or apply a group of managers."
-    emit(views, form, lambda: show(clusters(views), nothing))
+    emit(views, form, lambda: show(clusters(views, client.get("/v1/nodes")["nodes"]), nothing))
 
 
 def cluster_describe(client: Client, name: str, form: str) -> None:
-    """Show a cluster and its engines.
+    """Show a cluster, its engines and its nodes.
 
     \b
     Example:
@@ -64,7 +64,14 @@ def cluster_describe(client: Client, name: str, form: str) -> None:
         names = [view["name"] for view in views]
         hint = did_you_mean(name, names) or f"; known: {', '.join(names) or 'none'}"
         raise Failure(f"there is no cluster {name}{hint}")
-    emit(found[0], form, lambda: _description(found[0]))
+    emit(found[0], form, lambda: [*_description(found[0]), *_node_lines(client, found[0])])
+
+
+def _node_lines(client: Client, cluster: View) -> list[str]:
+    if cluster["kind"] != "swarm":
+        return []
+    found = client.get(f"/v1/nodes?cluster={quoted(cluster['name'])}")
+    return ["", *(map(plain, found["errors"]) if found["errors"] else show(tables.nodes(found["nodes"])))]
 
 
 RECOVER_S = 120.0
@@ -110,7 +117,7 @@ JOIN_BY_HAND = "other managers have to join again: docker swarm leave --force, t
 """For a Swarm from the settings, which has no group that creates managers."""
 
 
-def clusters(views: list[View]) -> Table:
+def clusters(views: list[View], nodes: list[View]) -> Table:
     """A line for each cluster."""
     rows = tuple(
         (
@@ -119,10 +126,17 @@ def clusters(views: list[View]) -> Table:
             ",".join(engine["endpoint"] for engine in view["engines"]),
             state_of(view),
             ",".join(dict.fromkeys(engine["version"] for engine in view["engines"] if engine["version"])),
+            _node_count([node["availability"] for node in nodes if node["cluster"] == view["name"]]),
         )
         for view in views
     )
-    return Table(("NAME", "KIND", "ENDPOINTS", "STATE", "VERSION"), rows)
+    return Table(("NAME", "KIND", "ENDPOINTS", "STATE", "VERSION", "NODES"), rows)
+
+
+def _node_count(availabilities: list[str]) -> str:
+    """Format as `3` or `3 (1 drained)`."""
+    others = ", ".join(f"{availabilities.count(word)} {word}" for word in sorted(set(availabilities) - {"active"}))
+    return f"{len(availabilities)} ({others})" if others else str(len(availabilities) or "")
 
 
 def state_of(view: View) -> str:

@@ -132,13 +132,25 @@ READY: Column = ("READY", lambda view: f"{view['ready']}/{view['desired']}")
 OUTDATED: Column = ("OUTDATED", lambda view: str(view["outdated"]))
 GENERATION: Column = ("GENERATION", lambda view: f"{view['observedGeneration']}/{view['generation']}")
 STATE: Column = ("STATE", lambda view: state_of(view).word)
-DETAIL: Column = ("DETAIL", lambda view: _with_age(view, state_of(view).detail))
+DETAIL: Column = ("DETAIL", lambda view: _with_age(view, _detail(view)))
 
 STATUS = (NAME, KIND, CLUSTER, READY, STATE, DETAIL)
 GROUPS = (NAME, ROLE, CLUSTER, READY, OUTDATED, STATE, DETAIL)
 WORKLOADS = (NAME, IMAGE, CLUSTER, READY, OUTDATED, STATE, DETAIL)
 WIDE = (NAME, KIND, ROLE, IMAGE, CLUSTER, READY, OUTDATED, GENERATION, STATE, DETAIL)
 BY_KIND = {"group": GROUPS, "workload": WORKLOADS}
+
+
+def _detail(view: View) -> str:
+    """The detail of the state, and a group's nodes that take no replicas."""
+    nodes = [f"{one['node']} is {word}" for one in view["members"] if (word := _unavailable(one))]
+    return "; ".join(filter(None, (state_of(view).detail, ", ".join(nodes) if view["kind"] == "group" else "")))
+
+
+def _unavailable(member: View) -> str:
+    """The availability of the member's node, unless it is active. Older servers do not report it."""
+    word: str = member.get("availability", "")
+    return "" if word == "active" else word
 
 
 def _with_age(view: View, detail: str) -> str:
@@ -168,12 +180,17 @@ def members(views: Sequence[View]) -> Table:
             member["health"],
             f"{member['running']}/{member['wanted']}",
             age(member["ageSeconds"]),
-            member["doing"] or member["detail"] or ("" if member["current"] else "outdated"),
+            _member_detail(member),
         )
         for view in views
         for member in view["members"]
     ]
     return Table(columns, tuple(rows))
+
+
+def _member_detail(member: View) -> str:
+    detail = member["doing"] or member["detail"] or ("" if member["current"] else "outdated")
+    return "; ".join(filter(None, (_unavailable(member), detail)))
 
 
 def replicas(view: View) -> Table:
@@ -183,8 +200,8 @@ def replicas(view: View) -> Table:
         (
             member["slot"],
             member["id"],
-            member["node"],
-            member["address"],
+            _node_and_machine(member),
+            member["address"] or member.get("nodeAddress", ""),
             _condition(member, view["kind"]),
             str(member["restarts"]),
             age(member["ageSeconds"] if member["id"] else -1),
@@ -194,6 +211,12 @@ def replicas(view: View) -> Table:
         for member in view["members"]
     )
     return Table(columns, rows)
+
+
+def _node_and_machine(member: View) -> str:
+    """The node's hostname, followed by its machine's ID if that differs."""
+    node, machine = member["node"], member.get("machine", "")
+    return str(node) if machine in ("", node) else f"{node} ({machine})"
 
 
 def _trouble(member: View) -> str:
@@ -210,6 +233,8 @@ def _condition(member: View, kind: str) -> str:
         word = "starting" if kind == "workload" else word
         more += [] if kind == "workload" else ["health unknown"]
     more += ["leader"] if member["detail"] == LEADER else []
+    if availability := _unavailable(member):
+        more.append(availability if kind == "group" else f"node {availability}")
     more += [] if member["current"] else ["old"]
     return f"{word} ({', '.join(more)})" if more else word
 
@@ -228,6 +253,30 @@ def _next(member: View, view: View) -> str:
     if coming and member["nextInSeconds"] >= 0:
         coming += f" {soon(member['nextInSeconds'], member['nextAtSeconds'])}"
     return "; ".join(text for text in (member["doing"], coming) if text)
+
+
+def nodes(views: Sequence[View], wide: bool = False) -> Table:
+    """A line for each Swarm node."""
+    more: tuple[Column, ...] = (("ID", lambda node: node["id"]), ("SLOT", lambda node: node["logicalId"]))
+    columns: tuple[Column, ...] = (
+        ("NODE", lambda node: node["name"]),
+        CLUSTER,
+        ("ADDRESS", lambda node: node["address"]),
+        ("ROLE", lambda node: LEADER if node["leader"] else node["role"]),
+        ("STATE", lambda node: node["state"]),
+        ("AVAILABILITY", lambda node: node["availability"]),
+        ("GROUP", lambda node: node["group"]),
+        ("MACHINE", lambda node: node["machine"]),
+        *(more if wide else ()),
+        ("DETAIL", _drain_detail),
+    )
+    return keys(views, columns)
+
+
+def _drain_detail(node: View) -> str:
+    """The author, time, reason and progress of a drain."""
+    author = f"by {node['drainedBy']} at {moment(node['sinceSeconds'])}" if node["drainedBy"] else ""
+    return "; ".join(filter(None, (_words(author, node["why"]), node["detail"])))
 
 
 def conditions(view: View) -> Table:

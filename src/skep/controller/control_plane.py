@@ -15,11 +15,12 @@ from dataclasses import dataclass, field, replace
 
 from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
 from skep.controller.adoption import Adoptions
-from skep.controller.backend import Backend
+from skep.controller.backend import Backend, DrainScope
 from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.commands import Commands
 from skep.controller.container_inventory import CLASSIC_AGE_S
 from skep.controller.container_workloads import ContainerBackend
+from skep.controller.drain_queue import DrainQueue
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.exec_sessions import ExecSessions
@@ -28,6 +29,7 @@ from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.stream import CanaryLog, MergedLog, WorkloadLogs
 from skep.controller.machine_groups import GroupBackend
 from skep.controller.node_engines import NodeAccess, NodeEngines, Replicas
+from skep.controller.nodes import Nodes
 from skep.controller.overview.monitor import Monitor
 from skep.controller.overview.objects import ObjectState
 from skep.controller.overview.readers import Sources
@@ -56,6 +58,8 @@ from skep.model.views import (
     ClusterView,
     KeyView,
     Listed,
+    NodeChangeView,
+    NodeListView,
     PlanView,
     RecoveryView,
     RevisionView,
@@ -161,6 +165,12 @@ class ControlPlane:
         log_connections = LogConnections(self.node_engines.of_replica, world.clusters.manager)
         self._logs = WorkloadLogs(self.replicas, log_connections, world.clock)
         self._exec = ExecSessions(self.replicas, self.node_engines, self._event_log, world.clock, world.rng)
+        self._drain_queue = DrainQueue(
+            world.store, world.clusters, self._event_log, world.clock, world.rng, self._drain_scope
+        )
+        self._nodes = Nodes(
+            world.clusters, world.static, self._drain_queue, self._groups_on, self.standing, world.clock
+        )
         self.ready = asyncio.Event()
 
     async def run(self, holder: str) -> None:
@@ -177,12 +187,14 @@ class ControlPlane:
         records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
         keys = [document.key for document in await self._catalog.list()]
         await records.recall(set(keys))
+        draining = await self._drain_queue.unfinished()
         self._records = records
         try:
             async with asyncio.TaskGroup() as group:
                 self._start_workers(group, records)
                 if self._options.overview:
                     group.create_task(self._monitor.run(keys), name="overview")
+                self._drain_queue.start(group, term, self._reconciler(Kind.GROUP).drains, draining)
                 self.ready.set()
         finally:
             self.ready.clear()
@@ -247,7 +259,7 @@ class ControlPlane:
     def _workload_backend(self, term: int) -> Backend:
         world, options = self._world, self._options
         name, limits = options.controller, options.limits
-        groups = GroupReadiness(self._topology, self.standing, world.clock)
+        groups = GroupReadiness(self._topology, self.standing, world.clock, self._is_draining)
         services = ServiceBackend(
             self._topology,
             world.clusters,
@@ -425,7 +437,7 @@ class ControlPlane:
         await self._refresh(key)
         seen, record = self._reconciler(key.kind).seen(key), await self._record(key)
         view = after_losses(await self._key_view(document), self._reconciler(Kind.GROUP).recent_losses())
-        return await described(view, seen, record, self._now())
+        return await self._nodes.with_machines(await described(view, seen, record, self._now()))
 
     def _seen(self, key: Key) -> LastReconcile | None:
         """Return the result of the last reconcile, or None before the first."""
@@ -504,6 +516,31 @@ class ControlPlane:
             return None
         listed = await self._view_cache.listed([document], self._world.clock.monotonic_s())
         return ObjectState(document, await self._record(key), self._seen(key), listed.views[0])
+
+    # --- Nodes
+
+    async def nodes(self, cluster: str = "") -> NodeListView:
+        return await self._nodes.list(cluster)
+
+    async def drain(
+        self, node: str, cluster: str, who: str, why: str = "", *, force: bool = False, dry_run: bool = False
+    ) -> NodeChangeView:
+        self._require_records()
+        return await self._nodes.drain(node, cluster, who, why, force=force, dry_run=dry_run)
+
+    async def activate(self, node: str, cluster: str, who: str, why: str = "") -> NodeChangeView:
+        self._require_records()
+        return await self._nodes.activate(node, cluster, who, why)
+
+    def _is_draining(self, cluster: str) -> bool:
+        return cluster in self._reconciler(Kind.GROUP).drains.requested
+
+    async def _groups_on(self, cluster: str) -> tuple[Key, ...]:
+        places = self._topology.places(await self._catalog.list(Kind.GROUP))
+        return tuple(place.key for place in places if place.cluster == cluster and place.role is not None)
+
+    async def _drain_scope(self, cluster: str) -> DrainScope:
+        return DrainScope(cluster, await self._groups_on(cluster), self._options.drain_wait_s)
 
     # --- Clusters
 

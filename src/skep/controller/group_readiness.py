@@ -52,7 +52,15 @@ class Readiness(Protocol):
 class GroupReadiness:
     """Implements Readiness. Each check calls `standing` for the groups of the cluster."""
 
-    def __init__(self, topology: Topology, standing: Callable[[Key], Awaitable[KeyState]], clock: Clock) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        standing: Callable[[Key], Awaitable[KeyState]],
+        clock: Clock,
+        is_draining: Callable[[str], bool] = lambda cluster: False,
+    ) -> None:
+        """`is_draining` tells whether a cluster has an unfinished `skep drain`."""
+        self._is_draining = is_draining
         self._topology, self._standing, self._clock = topology, standing, clock
         self._idle: dict[Key, tuple[int, float]] = {}
 
@@ -61,6 +69,8 @@ class GroupReadiness:
         return f"image {image} is not yet loaded on all machines of {', '.join(late)}" if late else ""
 
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
+        if self._is_draining(cluster):
+            return "a node is being drained (see `skep node ls`)"
         moving = [str(d.key) for d in self._on(cluster, world) if await self._is_moving(d)]
         return f"machines of {', '.join(moving)} are being added, replaced or removed" if moving else ""
 

@@ -16,6 +16,7 @@ from skep.controller.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
+from skep.model.nodes import NodeSummary
 from skep.model.spec import GroupSpec, Key, Spec
 from skep.model.state import (
     EVERYTHING,
@@ -89,6 +90,7 @@ class GroupCache:
         self.patience_s = PATIENCE_S
         self.stopped: frozenset[str] = frozenset()
         """The machines that were stopped at the last observation."""
+        self._nodes: dict[str, NodeSummary] = {}
         self._properties = NULL
         self._healths: dict[str, tuple[float, MemberHealth]] = {}
         self._not_ready, self._refused_s = "", 0.0
@@ -98,6 +100,13 @@ class GroupCache:
     def heard(self, *, all_answered: bool) -> None:
         """Adjust the timeout after calling the machines' engines."""
         self.patience_s = PATIENCE_S if all_answered else min(2 * self.patience_s, PATIENCE_MAX_S)
+
+    def with_last_nodes(self, observed: Observed) -> Observed:
+        """While the Swarm is unreachable, keep each machine's last known node, so that a drained one stays drained."""
+        if HEALTH in observed.silent:
+            return replace(observed, members=tuple(replace(m, node=self._nodes.get(m.id)) for m in observed.members))
+        self._nodes = {m.id: m.node for m in observed.members if m.node}
+        return observed
 
     async def healths(
         self, flavor: FlavorPlugin, properties: RawJson, listed: Sequence[InstanceDescription]
@@ -407,10 +416,10 @@ class GroupActuator:
         except UnavailableError as error:
             return Observed(silent=frozenset({EVERYTHING}), why=str(error))
         if group.place.role is None or not (can(group.instance, Startable) and can(group.instance, Watchable)):
-            return await self._examine(group, listed)
+            return self._memory.with_last_nodes(await self._examine(group, listed))
         observed = await self._examine_until_a_stop(group, listed)
         self._memory.stopped = frozenset(m.id for m in observed.members if m.life is Life.STOPPED)
-        return observed
+        return self._memory.with_last_nodes(observed)
 
     async def _examine_until_a_stop(self, group: Group, listed: Sequence[InstanceDescription]) -> Observed:
         """Examine the machines, but return early with unknown health if one stops. Restarting it needs no Swarm."""

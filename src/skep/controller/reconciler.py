@@ -266,7 +266,7 @@ class Reconciler:
         self._errors: dict[Key, str] = {}
         self._last_inputs: dict[Key, _LastInputs] = {}
         self._lost_s: dict[str, float] = {}
-        self._drains = Drains(records, self._last_observation, clock)
+        self.drains = Drains(records, self._last_observation, clock)
 
     def trouble(self, key: Key) -> str:
         """Return the error of the key's last reconcile, or "" if it succeeded."""
@@ -339,8 +339,8 @@ class Reconciler:
         if failed and await self._failed_rollouts.answer(document, record, desired, failed):
             await self._event_log.flush()
             return ReconcileResult(recheck_after_s=0.0)
-        async with self._drains.turn(resolved.share):
-            desired = replace(desired, hold_drain=await self._drains.hold(resolved.share))
+        async with self.drains.turn(resolved.share):
+            desired = replace(desired, hold_drain=await self.drains.hold(resolved.share))
             return await self._plan_and_act(
                 replace(resolved, record=record), _PlanInput(desired, observed, listed, differs), settled, outcomes
             )
@@ -592,6 +592,8 @@ class Drains:
     def __init__(self, records: RecordRepository, look: Look, clock: Clock) -> None:
         self._records, self._look, self._clock = records, look, clock
         self._turns: dict[str, asyncio.Lock] = {}
+        self.requested: set[str] = set()
+        """The clusters with an unfinished `skep drain`, which takes priority over the groups' drains."""
 
     def turn(self, share: DrainScope) -> AbstractAsyncContextManager[None]:
         """Return the lock to hold from planning until the plan is stored."""
@@ -599,6 +601,12 @@ class Drains:
 
     async def hold(self, share: DrainScope) -> str:
         """Return why the group must not drain a machine now, or "" if it may."""
+        if share.cluster in self.requested:
+            return "a node is being drained (see `skep node ls`); only one machine of a Swarm is drained at a time"
+        return await self.held_by_groups(share)
+
+    async def held_by_groups(self, share: DrainScope) -> str:
+        """Name the groups of `share` that have a machine leaving or joining, or return ""."""
         away = [str(key) for key in share.beside if await self._is_away(key, share.drain_wait_s)]
         return (
             f"a machine of {', '.join(away)} is leaving or joining; only one machine of a Swarm is drained at a time"

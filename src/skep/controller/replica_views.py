@@ -12,6 +12,7 @@ from skep.controller.service_status import ENDED, FAILED, STOPPED, error_of
 from skep.controller.services import ServiceActuator, Workload
 from skep.model.engine import EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
+from skep.model.nodes import address_of, availability_of
 from skep.model.spec import Kind
 from skep.model.state import Entry, Failure, Health, Ledger, Life, Member, Role
 from skep.model.views import KeyView, MemberView
@@ -288,8 +289,11 @@ class _TaskRows:
             health=(Health.HEALTHY if running else Health.UNKNOWN).value,
             running=int(running),
             node=node.hostname if node else task.node_id,
+            node_id=task.node_id,
+            node_address=address_of(node) if node else "",
+            availability=availability_of(node).value if node else "",
             age_s=max(0.0, self.now.wall_s - task.since_s) if task.since_s else 0.0,
-            address=next((f"{node.addr}:{published}" for published, _ in task.ports if node), ""),
+            address=next((f"{address_of(node)}:{published}" for published, _ in task.ports if node), ""),
             detail=error or (STOPPED if self._was_stopped(task) else ""),
             restarts=len(of_release),
             last_error=errors[-1] if errors else "",
@@ -322,7 +326,7 @@ def _is_live(tasks: Sequence[Task]) -> bool:
 
 def _endpoints(workload: Workload, running: Sequence[Task], nodes: Mapping[str, Node]) -> tuple[str, ...]:
     """`address:port` of each running container's host port, and of each port of the routing mesh, on a manager."""
-    hosts = [f"{nodes[t.node_id].addr}:{port}" for t in running if t.node_id in nodes for port, _ in t.ports]
-    managers = [n.addr for n in nodes.values() if n.role == Role.MANAGER.value]
+    hosts = [f"{address_of(nodes[t.node_id])}:{port}" for t in running if t.node_id in nodes for port, _ in t.ports]
+    managers = [address_of(n) for n in nodes.values() if n.role == Role.MANAGER.value]
     mesh = [f"{managers[0]}:{p.published}" for p in workload.spec.ports if p.mode == "ingress" and managers]
     return tuple(hosts + [m for m in mesh if not m.endswith(":0")])

@@ -147,6 +147,7 @@ def _member_view(kind: Kind, seen: LastReconcile, member: Member, entry: Entry |
         node=node.hostname if node else "",
         address=node.address if node else "",
         node_id=node.id if node else "",
+        node_address=node.address if node else "",
         availability=node.availability.value if node else "",
     )
 

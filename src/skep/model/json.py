@@ -23,3 +23,9 @@ def object_at(value: Json, *path: str) -> JsonObject:
     """The object at a path of keys, or an empty object if there is none."""
     found = value_at(value, *path)
     return found if isinstance(found, Mapping) else {}
+
+
+def list_at(value: Json, *path: str) -> Sequence[Json]:
+    """The array at a path of keys, or an empty one if there is none."""
+    found = value_at(value, *path)
+    return found if isinstance(found, Sequence) and not isinstance(found, str) else ()

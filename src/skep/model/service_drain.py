@@ -8,7 +8,7 @@ import json
 from collections.abc import Collection, Iterable, Sequence
 
 from skep.model.engine import Service
-from skep.model.json import JsonObject, object_at
+from skep.model.json import JsonObject, list_at, object_at
 
 OWN_LABELS = frozenset({"skep.controller", "skep.workload"})
 """What every service has that skep made."""
@@ -36,11 +36,10 @@ def is_moved(service: Service, replicas: int) -> bool:
 def may_go_first(service: Service) -> bool:
     """Whether successors of its replicas may start while those run: for skep made it, and updates it so."""
     replicas = object_at(object_at(service.spec.get("Mode")).get("Replicated")).get("Replicas")
-    container = object_at(object_at(service.spec.get("TaskTemplate")).get("ContainerSpec"))
     return (
         _is_movable(service)
         and _pace(service.spec).get("Order") == "start-first"
-        and not (replicas == 1 and _writes(container))
+        and not (replicas == 1 and written_mounts(service))
     )
 
 
@@ -65,11 +64,15 @@ def is_settled(service: Service) -> bool:
     return service.update_state in _MOVABLE
 
 
-def _writes(container: JsonObject) -> bool:
-    """Whether it holds data that outlives its containers, which only one may write to."""
-    mounts = container.get("Mounts")
-    found = [object_at(m) for m in mounts] if isinstance(mounts, Sequence) and not isinstance(mounts, str) else []
-    return any(m.get("Source") and not m.get("ReadOnly") and m.get("Type") != "tmpfs" for m in found)
+def is_updating(service: Service) -> bool:
+    """Whether an update or its rollback is in progress."""
+    return service.update_state in ("updating", "rollback_started")
+
+
+def written_mounts(service: Service) -> list[str]:
+    """The volumes and host paths that its containers write to."""
+    mounts = map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts"))
+    return [str(m["Source"]) for m in mounts if m.get("Source") and not m.get("ReadOnly") and m.get("Type") != "tmpfs"]
 
 
 def nodes_left(spec: JsonObject) -> frozenset[str]:

@@ -66,7 +66,7 @@ class Member:
     trouble: the kind of its tasks' errors.
     votes: a dead manager counts towards the quorum until it is removed from Raft.
     canary: set while a release has yet to pass its canary; "started" once that canary exists.
-    node: a machine's Swarm node, if it has joined and the Swarm is reachable.
+    node: a machine's Swarm node as last seen, if any.
     """
 
     id: str
@@ -98,6 +98,11 @@ class Member:
     @property
     def healthy(self) -> bool:
         return self.life is Life.RUNNING and self.health is Health.HEALTHY
+
+    @property
+    def in_maintenance(self) -> bool:
+        """Whether its node was drained with `skep drain`. Such a machine is not replaced for bad health."""
+        return self.node is not None and self.node.drain is not None
 
 
 @dataclass(frozen=True, slots=True)

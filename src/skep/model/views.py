@@ -18,8 +18,8 @@ class MemberView:
     consecutive exits in the slot, and `lastError` describes the last exit or failure. `next` describes the next step,
     if any. It is due in `nextInSeconds`, at wall time `nextAtSeconds`; these are negative and 0 if it has no set time.
 
-    `node`, `nodeId` and `availability` (active, paused, draining or drained) describe the Swarm node of a machine or
-    replica. `machine` is the ID of the machine that a replica runs on, if a group manages it.
+    `node`, `nodeId`, `nodeAddress` and `availability` (active, paused, draining or drained) describe the Swarm node
+    of a machine or replica. `machine` is the ID of the machine that a replica runs on, if a group manages it.
     """
 
     id: str
@@ -40,6 +40,7 @@ class MemberView:
     next_in_s: float = -1.0
     next_at_s: float = 0.0
     node_id: str = ""
+    node_address: str = ""
     availability: str = ""
     machine: str = ""
 
@@ -220,6 +221,66 @@ class RecoveryView:
     managers: int
     group: str
     recovered: bool
+
+
+@dataclass(frozen=True, slots=True)
+class NodeView:
+    """A Swarm node. `name` is its hostname. `state` is ready, down, unknown or disconnected.
+
+    `availability` is active, paused, draining or drained. `group`, `machine` and `logicalId` are empty unless a group
+    manages the node. `drainedBy`, `why` and `sinceSeconds` are set if it was drained through skep. `detail` describes
+    the progress of that drain, or its failure.
+    """
+
+    id: str
+    name: str
+    cluster: str
+    address: str
+    role: str
+    state: str
+    availability: str
+    leader: bool = False
+    group: str = ""
+    machine: str = ""
+    logical_id: str = ""
+    drained_by: str = ""
+    why: str = ""
+    since_s: float = 0.0
+    detail: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeListView:
+    """The nodes of all reachable Swarms. `errors` has a message for each cluster whose nodes are unknown."""
+
+    nodes: tuple[NodeView, ...] = ()
+    errors: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class DrainEffectView:
+    """The effect of a drain on a service that has `replicas` of its `running` replicas on the node.
+
+    `effect` is move (replacements start first), replace (replicas stop first) or stop (no replacement). `needsForce`
+    marks a loss of availability, which `detail` explains. `volumes` are the volumes and host paths left behind.
+    """
+
+    service: str
+    replicas: int
+    running: int
+    effect: str
+    detail: str
+    needs_force: bool = False
+    volumes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class NodeChangeView:
+    """A node after a drain or activate request. `changed` is false for a dry run and for a repeated request."""
+
+    node: NodeView
+    changed: bool
+    effects: tuple[DrainEffectView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

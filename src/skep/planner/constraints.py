@@ -29,7 +29,7 @@ def is_met(constraint: str, value: str | None) -> bool:
 
 def may_run(spec: WorkloadSpec, node: Node) -> bool:
     """Whether a global service is sure to get a task on this node; False if a constraint cannot be evaluated."""
-    return is_open(node) and all(_holds(constraint, node) for constraint in spec.constraints)
+    return is_open(node) and all(holds(constraint, node) for constraint in spec.constraints)
 
 
 def is_open(node: Node) -> bool:
@@ -37,7 +37,8 @@ def is_open(node: Node) -> bool:
     return node.state != "down" and node.availability == "active"
 
 
-def _holds(constraint: str, node: Node) -> bool:
+def holds(constraint: str, node: Node) -> bool:
+    """Whether the node meets the constraint; False if it cannot be evaluated."""
     key, _, _ = constraint_parts(constraint)
     facts = {
         "node.id": node.id,

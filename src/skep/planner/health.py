@@ -14,7 +14,7 @@ def start_stopped(draft: Draft) -> None:
     for member in draft.untouched():
         if member.life is not Life.STOPPED or _is_unneeded(draft, member):
             continue
-        if _starts_exhausted(draft.census, member):
+        if _starts_exhausted(draft.census, member) and not member.in_maintenance:
             draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
         else:
             draft.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
@@ -85,7 +85,7 @@ def stop_unhealthy(draft: Draft) -> None:
 
 def is_unhealthy_too_long(desired: Desired, member: Member) -> bool:
     """Whether a member has been unhealthy for too long, or was not healthy within the start-up time (N27)."""
-    if member.life is not Life.RUNNING and member.life is not Life.PENDING:
+    if member.life not in (Life.RUNNING, Life.PENDING) or member.in_maintenance:
         return False
     return member.sick_s > 0 and member.sick_s >= _health_timeout_s(desired, member)
 
@@ -108,7 +108,7 @@ def _unhealthy_max(desired: Desired) -> int:
 
 def _wake_for_the_next(draft: Draft) -> None:
     for member in draft.census.staying:
-        if member.sick_s > 0 and not is_unhealthy_too_long(draft.census.desired, member):
+        if member.sick_s > 0 and not member.in_maintenance and not is_unhealthy_too_long(draft.census.desired, member):
             draft.wake_in(_health_timeout_s(draft.census.desired, member) - member.sick_s)
 
 

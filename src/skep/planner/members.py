@@ -17,6 +17,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from skep.model.nodes import Availability
 from skep.model.plan import REMOVALS, ActionKind
 from skep.model.state import EVERYTHING, HEALTH, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
 
@@ -212,8 +213,8 @@ def follows_newest(desired: Desired, member: Member) -> bool:
     return is_current(desired, member) != desired.withheld
 
 
-def removal_order(desired: Desired, member: Member) -> tuple[int, bool, bool, bool, float, str]:
-    """Sort key for removal: not running, unhealthy, outdated, not the leader, newest (semantics.md 3.4, N34, N8).
+def removal_order(desired: Desired, member: Member) -> tuple[int, bool, bool, bool, bool, float, str]:
+    """Sort key for removal: not running, unhealthy, outdated, not the leader, drained, newest (N34, N8).
 
     Unhealthy members are always removed before healthy ones (W18).
     """
@@ -222,6 +223,7 @@ def removal_order(desired: Desired, member: Member) -> tuple[int, bool, bool, bo
         member.health is Health.HEALTHY,
         is_current(desired, member),
         member.leader,
+        member.node is None or member.node.availability is Availability.ACTIVE,
         -member.created_s,
         member.id,
     )

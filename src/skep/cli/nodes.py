@@ -1,0 +1,163 @@
+"""The commands `node ls`, `drain` and `activate`."""
+
+from __future__ import annotations
+
+import time
+
+from skep.blocking_http import quoted
+from skep.cli import tables
+from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, emit, flush, plain, say, show_whole
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from skep.cli.client import Client
+    from skep.cli.tables import View
+
+OUTAGE_S_MAX = 60.0
+"""Time allowed for a server restart or a leader election while waiting for a drain."""
+
+
+def ls(client: Client, cluster: str, form: str) -> None:
+    """List the nodes of all Swarms, with their machines.
+
+    Exits 1 if a Swarm is unreachable, after listing the nodes of the others.
+
+    \b
+    Examples:
+      skep node ls
+      skep node ls --cluster production -o wide
+    """
+    found = client.get(f"/v1/nodes?cluster={quoted(cluster)}")
+    nodes, errors = found["nodes"], found["errors"]
+    nothing = [] if errors else ["There are no Swarm nodes. To list plain Engines, use `skep cluster describe NAME`."]
+    emit(nodes, form, lambda: show_whole(tables.nodes(nodes, form == "wide")) if nodes else nothing)
+    if errors:
+        flush()
+        raise Failure("\n".join(map(plain, errors)))
+
+
+def drain(
+    client: Client,
+    name: str,
+    cluster: str,
+    why: str,
+    dry_run: bool,
+    force: bool,
+    detach: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Move all replicas off a node, for maintenance.
+
+    NODE is a node's hostname, ID or address, or a machine's ID or logical ID. Replicas move at the pace of their
+    workload's rollouts. A drain that would take a service down or leave a replica without a node needs --force.
+
+    Waits until the node is empty. After Ctrl-C or a timeout, the drain continues. To cancel it, or to use the node
+    again, run `skep activate`.
+
+    \b
+    Examples:
+      skep drain worker-2 --dry-run
+      skep drain worker-2 --why "kernel update"
+      skep drain 10.20.0.12 --cluster production --timeout 5m
+    """
+    change = client.post(_path(name, "drain"), {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run})
+    node, effects = change["node"], change["effects"]
+    name = plain(node["name"])
+    if form == "table" and effects:
+        say(*show_whole(_effects(effects)), "")
+        flush()
+    if dry_run:
+        emit(change, form, lambda: [("" if effects else f"No replicas run on {name}. ") + "Nothing was changed."])
+        if not force and any(effect["needsForce"] for effect in effects):
+            flush()
+            raise Failure(f"draining node {name} needs --force")
+    elif detach and node["availability"] == "draining":
+        emit(change, form, lambda: [f"Node {name} is draining. To see its progress, run: skep node ls"])
+    else:
+        state = "already drained" if node["availability"] == "drained" and not change["changed"] else "drained"
+        change["node"] = _wait_until_drained(client, node, timeout_s)
+        emit(change, form, lambda: [f"Node {name} is {state}. To use it again, run: skep activate {name}"])
+        if change["node"]["detail"] and node["availability"] == "draining" and not force:
+            flush()
+            raise Failure(f"{plain(change['node']['detail'])}: see `skep status`")
+
+
+def activate(client: Client, name: str, cluster: str, why: str, form: str) -> None:
+    """Let a drained or paused node take replicas again.
+
+    Cancels a drain in progress. Global services start on the node again. Other replicas stay where they are until
+    their next rollout.
+
+    \b
+    Example:
+      skep activate worker-2 --why "kernel updated"
+    """
+    change = client.post(_path(name, "activate"), {"cluster": cluster, "why": why})
+    node = change["node"]
+    state = "active" if change["changed"] else "already active"
+    warning = "" if node["state"] == "ready" else f", but its state is {node['state']}"
+    emit(change, form, lambda: [plain(f"Node {node['name']} is {state}{warning}.")])
+
+
+def _path(name: str, action: str) -> str:
+    if not name or "/" in name:
+        raise Failure(f"{name!r} is not a node's hostname, ID or address. List the nodes with `skep node ls`")
+    return f"/v1/nodes/{quoted(name)}/{action}"
+
+
+def _effects(effects: list[View]) -> Table:
+    rows = tuple(
+        (
+            one["service"],
+            f"{one['replicas']} of {one['running']}",
+            one["effect"] + (" (unsafe)" if one["needsForce"] else ""),
+            one["detail"] + (f"; data stays on the node: {', '.join(one['volumes'])}" if one["volumes"] else ""),
+        )
+        for one in effects
+    )
+    return Table(("SERVICE", "REPLICAS", "EFFECT", "DETAIL"), rows)
+
+
+def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
+    """Return the drained node. Raises Failure if the drain is cancelled or the time runs out."""
+    from skep.cli.wait import POLL_S, PlainProgress  # noqa: PLC0415 - slow to import
+
+    name, progress, error = plain(node["name"]), PlainProgress(), ""
+    advice = f"The drain continues. To cancel it, run: skep activate {name}"
+    began_s = heard_s = time.monotonic()
+    try:
+        while node["availability"] == "draining":
+            if detail := plain(error or node["detail"]):
+                progress.say(detail)
+            now_s = time.monotonic()
+            if 0 < timeout_s <= now_s - began_s or now_s - heard_s >= OUTAGE_S_MAX:
+                raise Failure(f"node {name} is not drained after {age(now_s - began_s)}. {advice}")
+            time.sleep(POLL_S)
+            node, error = _poll(client, node)
+            heard_s = heard_s if error else time.monotonic()
+    except KeyboardInterrupt:
+        progress.say(advice)
+        raise
+    if node["availability"] != "drained":
+        why = f"{node['detail']}. To drain it anyway, use --force" if node["detail"] else "see `skep events`"
+        raise Failure(plain(f"node {name} is {node['availability']} again: {why}"))
+    return node
+
+
+def _poll(client: Client, node: View) -> tuple[View, str]:
+    """Fetch the node again. During an outage, return it unchanged with the error."""
+    try:
+        found = client.get(f"/v1/nodes?cluster={quoted(node['cluster'])}")
+    except (NoServer, ConnectionLost):
+        return node, f"cannot reach the server at {client.path}: waiting for it"
+    except Refusal as refusal:
+        if refusal.status != 503:
+            raise
+        return node, str(refusal)
+    if found["errors"]:
+        return node, found["errors"][0]
+    for one in found["nodes"]:
+        if one["id"] == node["id"]:
+            return one, ""
+    raise Failure(f"node {plain(node['name'])} has left the Swarm")

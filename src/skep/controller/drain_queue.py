@@ -1,0 +1,307 @@
+"""Carries out the drains that users request, one node of a Swarm at a time.
+
+The queue is in the Swarm: a requested node is paused and has a label (`model/nodes.py`). The store only marks the
+clusters with unfinished drains, so that a restarted server resumes them before any group starts a drain of its own.
+"""
+
+import asyncio
+import math
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable
+from contextlib import suppress
+from dataclasses import replace
+from random import Random
+
+import structlog
+
+from skep.controller.backend import DrainScope
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.reconciler import Drains
+from skep.controller.repository import EventLog
+from skep.controller.revisions import attribution
+from skep.model.engine import Node
+from skep.model.errors import RefusedError, SkepError, StaleTermError
+from skep.model.nodes import DRAIN_LABEL, Availability, Drain, availability_of, drain_of, labels_with
+from skep.model.service_drain import nodes_left
+from skep.model.views import DrainEffectView
+from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, pending_replicas
+from skep.planner.drain_effects import drain_effects, harm
+from skep.ports import Clock, Engine, Store
+from skep.store.documents import encode
+
+log = structlog.get_logger()
+
+MARK = "draining/"
+"""Store prefix for the clusters with unfinished drains."""
+
+RETRY_S = 2.0
+"""Delay before a drain continues after an error."""
+
+
+async def effects_on(manager: Engine, node: Node) -> tuple[DrainEffectView, ...]:
+    """Predict a drain from the current state of the Swarm."""
+    tasks = await manager.tasks({"desired-state": ["running", "ready"]})
+    return drain_effects(node, await manager.nodes(), await manager.services(), tasks)
+
+
+class DrainQueue:
+    """Runs one background task for each cluster with unfinished drains. Call `start` before any request."""
+
+    def __init__(
+        self,
+        store: Store,
+        clusters: ClusterRegistry,
+        event_log: EventLog,
+        clock: Clock,
+        rng: Random,
+        scope: Callable[[str], Awaitable[DrainScope]],
+    ) -> None:
+        self._store, self._clusters, self._event_log = store, clusters, event_log
+        self._clock, self._rng, self._scope = clock, rng, scope
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._current: dict[str, _Attempt] = {}
+        self._failures: dict[str, tuple[str, str]] = {}
+        """By node ID: the availability in which a failed drain left the node, and the message."""
+
+    async def unfinished(self) -> list[str]:
+        """Return the clusters whose drains were interrupted."""
+        return [stored.key.removeprefix(MARK) for stored in await self._store.list(MARK)]
+
+    def start(self, tasks: asyncio.TaskGroup, term: int, budget: Drains, unfinished: Iterable[str]) -> None:
+        self._tasks, self._term, self._budget = tasks, term, budget
+        for cluster in unfinished:
+            self._start_worker(cluster)
+
+    def _is_busy(self, cluster: str) -> bool:
+        return cluster in self._budget.requested
+
+    def detail(self, cluster: str, node: Node) -> str:
+        """Describe the progress of the node's drain, or the failure of its last drain."""
+        if availability_of(node) is not Availability.DRAINING:
+            availability, failure = self._failures.get(node.id, ("", ""))
+            return failure if node.availability == availability else ""
+        if not self._is_busy(cluster):
+            return "interrupted: run `skep drain` again to continue"
+        attempt = self._current.get(cluster)
+        if attempt is None:
+            return ""
+        return attempt.progress if attempt.node.id == node.id else f"waiting for the drain of {attempt.node.hostname}"
+
+    # --- Requests
+
+    async def add(self, cluster: str, node: Node, drain: Drain) -> tuple[DrainEffectView, ...]:
+        """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced."""
+        steps = self._steps(cluster)
+        async with self._locks[cluster]:
+            effects = await effects_on(await steps.manager(), node)
+            is_new = drain_of(node) != drain
+            if is_new and not drain.force and harm(effects):
+                raise RefusedError(
+                    f"cannot drain node {node.hostname} safely: {harm(effects)}. Nothing was changed. "
+                    "To drain it anyway, use --force"
+                )
+            await self._mark(cluster)
+            self._start_worker(cluster)
+            self._failures.pop(node.id, None)
+            await steps.update(
+                node,
+                lambda now: not is_new,
+                availability="drain" if node.availability == "drain" else "pause",
+                labels=lambda now: labels_with(now, drain),
+            )
+            if is_new:
+                text = f"is being drained {'with --force ' if drain.force else ''}{attribution(drain.who, drain.why)}"
+                await self._announce(cluster, node, "Draining", text)
+        return effects
+
+    async def activate(self, cluster: str, node: Node, who: str, why: str) -> None:
+        """Make the node active, and remove all traces of a drain."""
+        async with self._locks[cluster]:
+            self._failures.pop(node.id, None)
+            await self._undo(cluster, node)
+            if node.availability != "active":
+                await self._announce(cluster, node, "Activated", f"was activated {attribution(who, why)}")
+
+    async def _undo(self, cluster: str, node: Node) -> None:
+        steps = self._steps(cluster)
+        await steps.update(
+            node,
+            lambda now: now.availability == "active" and DRAIN_LABEL not in now.labels,
+            availability="active",
+            labels=lambda now: labels_with(now, None),
+        )
+        await steps.moves.end(node)
+
+    # --- The worker of a cluster
+
+    def _start_worker(self, cluster: str) -> None:
+        if not self._is_busy(cluster):
+            self._budget.requested.add(cluster)
+            self._tasks.create_task(self._work(cluster), name=f"drains of {cluster}")
+
+    async def _work(self, cluster: str) -> None:
+        while True:
+            try:
+                attempt = await self._next(cluster)
+                if attempt is None:
+                    return
+                await self._drain(cluster, attempt)
+            except StaleTermError:
+                raise
+            except Exception as error:
+                expected = isinstance(error, SkepError)
+                log.warning("drain will be retried", cluster=cluster, error=str(error), exc_info=not expected)
+                if cluster in self._current:
+                    self._current[cluster].progress = f"retrying: {error if expected else 'internal error'}"
+                self._clusters.doubt(cluster)
+                await self._clock.sleep(RETRY_S)
+
+    async def _next(self, cluster: str) -> "_Attempt | None":
+        """Return the next drain. If there is none, clear the cluster's mark."""
+        async with self._locks[cluster]:
+            queued = await self._queued(cluster) if cluster in self._clusters.standing() else []
+            if queued:
+                self._current[cluster] = _Attempt(*queued[0], self._steps(cluster), self._clock)
+                return self._current[cluster]
+            await self._store.delete(MARK + cluster, term=self._term)
+            self._budget.requested.discard(cluster)
+            self._current.pop(cluster, None)
+            return None
+
+    async def _queued(self, cluster: str) -> list[tuple[Node, Drain]]:
+        """Return the unfinished drains, a started one first. Cleans up after nodes that were activated in mid-drain."""
+        manager = await self._clusters.manager(cluster)
+        avoided = {node for service in await manager.services() for node in nodes_left(service.spec)}
+        nodes = await manager.nodes()
+        for node in nodes:
+            if node.availability == "active" and (DRAIN_LABEL in node.labels or node.id in avoided):
+                await self._undo(cluster, node)
+        started = avoided | {node.id for node in nodes if node.availability == "drain"}
+        queued = [(node, drain) for node in nodes if (drain := drain_of(node)) and not drain.done]
+        return sorted(queued, key=lambda pair: (pair[0].id not in started, pair[1].since_s, pair[0].id))
+
+    async def _drain(self, cluster: str, attempt: "_Attempt") -> None:
+        scope = await self._scope(cluster)
+
+        async def held() -> str:
+            async with self._budget.turn(scope):
+                return await self._budget.held_by_groups(scope)
+
+        with suppress(_SupersededError):
+            obstacle = await attempt.move(held, scope.drain_wait_s)
+            await self._mark(cluster)
+            if obstacle:
+                await self._cancel(cluster, attempt, obstacle)
+            else:
+                await self._finish(cluster, attempt, scope.drain_wait_s)
+
+    async def _cancel(self, cluster: str, attempt: "_Attempt", obstacle: str) -> None:
+        async with self._locks[cluster]:
+            await attempt.check()
+            self._failures[attempt.node.id] = ("active", f"the drain was cancelled: {obstacle}")
+            await self._undo(cluster, attempt.node)
+        await self._announce(cluster, attempt.node, "DrainCancelled", f"is active again: {obstacle}")
+
+    async def _finish(self, cluster: str, attempt: "_Attempt", timeout_s: float) -> None:
+        text = f"was drained {attribution(attempt.drain.who, attempt.drain.why)}"
+        if missing := await attempt.empty(timeout_s):
+            failure = f"{', '.join(missing)} had not started elsewhere when the drain ended"
+            self._failures[attempt.node.id] = ("drain", failure)
+            text += f"; {failure}"
+        await attempt.record_done()
+        await self._announce(cluster, attempt.node, "Drained", text)
+
+    async def _mark(self, cluster: str) -> None:
+        """Store the cluster's mark. Raises StaleTermError if another controller has taken over."""
+        await self._store.put(MARK + cluster, encode(cluster), term=self._term)
+
+    def _steps(self, cluster: str) -> NodeDrain:
+        return NodeDrain(self._clusters, cluster, self._clock, self._rng)
+
+    async def _announce(self, cluster: str, node: Node, reason: str, text: str) -> None:
+        event = self._event_log.say(f"cluster/{cluster}", reason, f"node {node.hostname} {text}")
+        log.info("node changed", cluster=cluster, reason=reason, text=event.message)
+        await self._event_log.flush()
+
+
+class _SupersededError(Exception):
+    """The node was activated or removed, or has a newer drain request."""
+
+
+class _Attempt:
+    """One attempt at a drain. Every wait and every change of the node first checks that the request still stands."""
+
+    def __init__(self, node: Node, drain: Drain, steps: NodeDrain, clock: Clock) -> None:
+        self.node, self.drain, self.progress = node, drain, ""
+        self._steps, self._clock = steps, clock
+        self._slots: frozenset[Slot] = frozenset()
+
+    async def move(self, held: Callable[[], Awaitable[str]], timeout_s: float) -> str:
+        """Move skep's own services off the node. Return why the drain must be cancelled, or ""."""
+        node, moves, force = self.node, self._steps.moves, self.drain.force
+        self._slots = await self._steps.moving(node)
+        if node.availability == "drain" or node.state == "down":
+            return ""
+
+        async def has_turn() -> bool:
+            reason = await held()
+            self.progress = reason and f"waiting: {reason}"
+            return not reason
+
+        async def may_begin() -> bool:
+            ready = await moves.may_begin(node)
+            self.progress = "" if ready else "waiting for a rollout or for replicas that are starting"
+            return ready
+
+        async def has_moved() -> bool:
+            remaining = await moves.remaining(node)
+            self.progress = f"moving {', '.join(remaining)}" if remaining else ""
+            return not remaining or await moves.is_over(node)
+
+        limit_s = timeout_s * MOVES_SHARE if force else timeout_s
+        if not await moves.has_begun(node):
+            await self._wait(has_turn, math.inf)
+            if not await self._wait(may_begin, limit_s) and not force:
+                return f"a rollout was still in progress after {limit_s:.0f} s"
+            if not force and (obstacle := harm(await effects_on(await self._steps.manager(), node))):
+                return obstacle
+        await moves.begin(node)
+        await self._wait(has_moved, limit_s)
+        stuck = [] if force else await moves.remaining(node)
+        return f"could not move {', '.join(stuck)}" if stuck else ""
+
+    async def empty(self, timeout_s: float) -> list[str]:
+        """Let the Swarm stop the remaining tasks, and wait for their replacements. Name those that did not start."""
+        node, steps = self.node, self._steps
+        await steps.update(node, lambda now: self._unchanged(now).availability == "drain", availability="drain")
+        self.progress = "waiting for the remaining containers to stop"
+        await self._wait(lambda: steps.is_empty(node), math.inf)
+        self.progress = "waiting for the replacements to start"
+        await self._wait(steps.replacement_check(self._slots), timeout_s)
+        manager = await steps.manager()
+        pending = await pending_replicas(manager, self._slots)
+        names = {service.id: service.name for service in await manager.services()}
+        return [f"{names[slot.service]}.{slot.number}" for slot in pending.all if slot.service in names]
+
+    async def record_done(self) -> None:
+        node, steps = self.node, self._steps
+        await steps.moves.end(node)
+        done = replace(self.drain, done=True)
+        await steps.update(node, lambda now: False, labels=lambda now: labels_with(self._unchanged(now), done))
+
+    async def check(self) -> None:
+        self._unchanged(await self._steps.read(self.node))
+
+    def _unchanged(self, now: Node | None) -> Node:
+        if now is None or drain_of(now) != self.drain:
+            raise _SupersededError
+        return now
+
+    async def _wait(self, condition: Callable[[], Awaitable[bool]], within_s: float) -> bool:
+        """Poll the condition. Errors end the attempt, so that the next one can use another manager."""
+        deadline_s = self._clock.monotonic_s() + within_s
+        while True:
+            await self.check()
+            if (met := await condition()) or self._clock.monotonic_s() >= deadline_s:
+                return met
+            await self._clock.sleep(POLL_S)

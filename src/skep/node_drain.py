@@ -1,0 +1,312 @@
+"""Drains a Swarm node. Used by the flavor `swarm` before it removes a node, and by `skep drain`.
+
+Swarm stops a task before it starts the replacement, so a drain also waits for the replicas to run elsewhere. skep's own
+services move first, at their own update pace (semantics.md N12, N14, N15).
+"""
+
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from random import Random
+
+import structlog
+
+from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
+from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
+from skep.model.json import JsonObject
+from skep.model.nodes import drain_of
+from skep.model.service_drain import is_moved, is_settled, is_updating, leaving, nodes_left, returned
+from skep.model.state import Phase
+from skep.ports import Advance, Clock, Clusters, Engine
+
+log = structlog.get_logger()
+
+
+# --- Moving replicas off a node
+
+UPDATE_ATTEMPTS = 10
+"""Attempts at an update that fails with "out of sequence" (semantics.md N26)."""
+
+UNPLACED_S = 15.0
+"""How long to wait for an unschedulable replica: a node or a leader may be about to appear.
+
+The wait is limited, because the replica may need this machine's replacement.
+"""
+
+STARTING_S = 30.0
+"""How long to wait for starting replicas. A replica in a crash loop is always starting."""
+
+_STARTING = frozenset({"assigned", "accepted", "preparing", "ready", "starting"})
+
+_NO_NODE = "no suitable node"
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Slot:
+    """A replica of a replicated service. Tasks of global services never move."""
+
+    service: str
+    number: int
+
+
+def moving(tasks: Sequence[Task], *, again: bool) -> frozenset[Slot]:
+    """Return the replicas among a node's `tasks` that must move. A repeated drain (`again`) adds stopped ones."""
+    return frozenset(_slot(t) for t in tasks if t.slot and (t.runs or (again and _was_stopped(t))))
+
+
+def _was_stopped(task: Task) -> bool:
+    return task.desired_state == "shutdown" and task.state not in EXITED_STATES
+
+
+@dataclass(frozen=True, slots=True)
+class PendingReplicas:
+    """Replicas that do not run elsewhere yet. `placeable` excludes replicas without a suitable node."""
+
+    all: tuple[Slot, ...]
+    placeable: tuple[Slot, ...]
+
+    def is_done(self, waited_s: float) -> bool:
+        return not (self.all if waited_s < UNPLACED_S else self.placeable)
+
+
+async def pending_replicas(manager: Engine, slots: frozenset[Slot]) -> PendingReplicas:
+    """Find the replicas that do not run yet. Skip any that were scaled down, removed or given up."""
+    if not slots:
+        return PendingReplicas((), ())
+    live: dict[Slot, list[Task]] = {}
+    for task in await manager.tasks({"service": sorted({slot.service for slot in slots})}):
+        if task.desired_state in LIVE and _slot(task) in slots:
+            live.setdefault(_slot(task), []).append(task)
+    missing = {slot: tasks for slot, tasks in live.items() if not any(t.runs for t in tasks)}
+    return PendingReplicas(
+        tuple(sorted(missing)), tuple(sorted(s for s, tasks in missing.items() if not _is_unplaceable(tasks)))
+    )
+
+
+def _is_unplaceable(tasks: Iterable[Task]) -> bool:
+    return any(task.state == "pending" and _NO_NODE in task.error for task in tasks)
+
+
+def _slot(task: Task) -> Slot:
+    return Slot(task.service_id, task.slot)
+
+
+class Moves:
+    """Moves skep's services off a node with service updates, before the drain."""
+
+    def __init__(self, manager: Callable[[], Awaitable[Engine]], clock: Clock, random: Random) -> None:
+        self._manager, self._clock, self._random = manager, clock, random
+        self._began_s = clock.monotonic_s()
+
+    async def may_begin(self, node: Node) -> bool:
+        """False during a service update, which a move would interrupt, and briefly while replicas are starting."""
+        if any(is_updating(s) for s in await self._movable_services(node)):
+            return False
+        return self._clock.monotonic_s() - self._began_s >= STARTING_S or not await self._has_starting_replicas(node)
+
+    async def _has_starting_replicas(self, node: Node) -> bool:
+        manager = await self._manager()
+        services = {t.service_id for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot}
+        tasks = await manager.tasks({"service": sorted(services)}) if services else []
+        return any(t.desired_state == "running" and t.state in _STARTING for t in tasks)
+
+    async def candidates(self, node: Node) -> Sequence[Service]:
+        """Return settled or already moving services. Updating any other would resume a stopped rollout."""
+        return [s for s in await self._movable_services(node) if is_settled(s) or node.id in nodes_left(s.spec)]
+
+    async def _movable_services(self, node: Node) -> Sequence[Service]:
+        """Return the movable services whose replicas on the node all use the current template."""
+        manager = await self._manager()
+        tasks = [t for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot]
+        if not tasks:
+            return []
+        of = Counter(t.service_id for t in tasks)
+        found = [s for s in await manager.services() if s.id in of and is_moved(s, of[s.id])]
+        return [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
+
+    async def begin(self, node: Node) -> None:
+        """Add a constraint that keeps the services off the node."""
+        self._began_s = self._clock.monotonic_s()
+        for service in await self.candidates(node):
+            await self._change(service, lambda spec: spec if node.id in nodes_left(spec) else leaving(spec, [node.id]))
+
+    async def has_begun(self, node: Node) -> bool:
+        """Whether any service is kept off the node."""
+        return any(node.id in nodes_left(s.spec) for s in await (await self._manager()).services())
+
+    async def remaining(self, node: Node) -> list[str]:
+        """Name the replicas that have yet to move, each with the last error of its replacement, if any."""
+        manager = await self._manager()
+        moved = {s.id: s for s in await manager.services() if node.id in nodes_left(s.spec)}
+        tasks = await manager.tasks({"service": sorted(moved)}) if moved else []
+        elsewhere = sorted((t for t in tasks if t.node_id != node.id), key=lambda t: t.created_s)
+        errors = {
+            _slot(t): f" ({t.error})" for t in elsewhere if t.error and t.placement == moved[t.service_id].placement
+        }
+        slots = {_slot(t) for t in tasks if t.runs and t.node_id == node.id} - {_slot(t) for t in elsewhere if t.runs}
+        return [f"{moved[s.service].name}.{s.number}{errors.get(s, '')}" for s in sorted(slots)]
+
+    async def is_over(self, node: Node) -> bool:
+        """Whether all moved services have left the node, except unschedulable ones."""
+        manager = await self._manager()
+        moved = {s.id for s in await manager.services() if node.id in nodes_left(s.spec)}
+        here = {t.service_id for t in await manager.tasks({"node": [node.id]}) if t.runs} & moved
+        if not here or self._clock.monotonic_s() - self._began_s < UNPLACED_S:
+            return not here
+        tasks = await manager.tasks({"service": sorted(here)})
+        return here <= {t.service_id for t in tasks if t.desired_state in LIVE and _is_unplaceable([t])}
+
+    async def end(self, node: Node) -> None:
+        """Remove the constraint again. Services are found by label, so this also works after a crash."""
+        for service in await (await self._manager()).services():
+            if node.id in nodes_left(service.spec):
+                await self._change(service, lambda spec: returned(spec, [node.id]))
+
+    async def _change(self, service: Service, change: Callable[[JsonObject], JsonObject]) -> None:
+        for _ in range(UPDATE_ATTEMPTS):
+            manager = await self._manager()
+            now = next((s for s in await manager.services({"id": [service.id]}) if s.id == service.id), None)
+            if now is None or change(now.spec) == now.spec:
+                return
+            try:
+                await manager.update_service(now.id, now.version, change(now.spec))
+            except NotFoundError:
+                return
+            except ConflictError:
+                await self._clock.sleep(self._random.uniform(0.05, 0.5))
+            else:
+                return
+        raise UnavailableError(f"could not update service {service.name}: {UPDATE_ATTEMPTS} version conflicts in a row")
+
+
+# --- Draining a node
+
+POLL_S = 0.5
+
+MOVES_SHARE = 0.5
+"""Share of the drain timeout for moving services before the drain."""
+
+# States of a task in which it has, or may still get, a process on its node.
+_LIVE = _STARTING | {"running"}
+
+
+class NodeDrain:
+    """The steps of a drain. Every step is idempotent (semantics.md N5).
+
+    The manager is looked up for each call, because the previous one may be the node that leaves.
+    """
+
+    def __init__(self, clusters: Clusters, cluster: str, clock: Clock, random: Random) -> None:
+        self._clusters, self._cluster = clusters, cluster
+        self._clock, self._random = clock, random
+        self.moves = Moves(self.manager, clock, random)
+
+    async def manager(self) -> Engine:
+        return await self._clusters.manager(self._cluster)
+
+    async def read(self, node: Node) -> Node | None:
+        """Fetch the node again. Return None if it has left the Swarm."""
+        found = await (await self.manager()).nodes({"id": [node.id]})
+        return found[0] if found else None
+
+    async def update(
+        self,
+        node: Node,
+        is_current: Callable[[Node], bool],
+        *,
+        availability: str | None = None,
+        role: str | None = None,
+        labels: Callable[[Node], Mapping[str, str]] | None = None,
+    ) -> None:
+        """Update the node, unless it already satisfies `is_current`. `labels` computes its new labels."""
+        for _ in range(UPDATE_ATTEMPTS):
+            now = await self.read(node)
+            if now is None or is_current(now):
+                return
+            try:
+                await (await self.manager()).update_node(
+                    now.id, now.version, availability=availability, role=role, labels=labels(now) if labels else None
+                )
+            except NotFoundError:
+                return
+            except ConflictError:
+                await self._clock.sleep(self._random.uniform(0.05, 0.5))
+            else:
+                return
+        raise UnavailableError(f"could not update node {node.hostname}: {UPDATE_ATTEMPTS} version conflicts in a row")
+
+    async def run(self, node: Node, wait_s: float, advance: Advance) -> None:
+        """Drain the node. If its tasks do not stop in time, make it active again (semantics.md N12, N13)."""
+        await advance(Phase.DRAIN)
+        deadline_s = self._clock.monotonic_s() + wait_s
+        slots = await self.moving(node)
+        if node.availability != "drain":
+            await self._move_first(node, wait_s * MOVES_SHARE)
+        await self.update(node, lambda now: now.availability == "drain", availability="drain")
+        await advance(Phase.WAIT)
+        if not await self.wait_until(lambda: self.is_empty(node), deadline_s - self._clock.monotonic_s()):
+            await advance(Phase.WAIT)  # after the long wait, another controller may have taken over
+            if drain_of(node) is not None:
+                raise RejectedError(f"tasks are still running on the drained node {node.hostname} after {wait_s:.0f} s")
+            await self.update(node, lambda now: now.availability == "active", availability="active")
+            await self.moves.end(node)
+            raise RejectedError(
+                f"the drain of node {node.hostname} was cancelled: tasks were still running after {wait_s:.0f} s. "
+                "The node is active again. List its tasks with `docker node ps`"
+            )
+        await self._await_moves(node, slots, deadline_s)
+
+    async def _move_first(self, node: Node, wait_s: float) -> None:
+        """Start replicas elsewhere before stopping them here. The drain moves the rest (semantics.md N14)."""
+        end_s = self._clock.monotonic_s() + wait_s
+        if not await self.wait_until(lambda: self.moves.may_begin(node), wait_s):
+            return
+        if not await self.moves.candidates(node):
+            return
+        await self.update(node, lambda now: now.availability != "active", availability="pause")
+        await self.moves.begin(node)
+        if not await self.wait_until(lambda: self.moves.is_over(node), end_s - self._clock.monotonic_s()):
+            log.warning("some replicas did not move in time; draining the node anyway", node=node.hostname)
+
+    async def moving(self, node: Node) -> frozenset[Slot]:
+        tasks = await (await self.manager()).tasks({"node": [node.id]})
+        return moving(tasks, again=node.availability == "drain")
+
+    async def _await_moves(self, node: Node, slots: frozenset[Slot], deadline_s: float) -> None:
+        """Wait until the node's replicas run elsewhere, so that the next drain is safe (semantics.md N15).
+
+        A timeout only logs a warning: keeping this node would not help.
+        """
+        if not await self.wait_until(self.replacement_check(slots), deadline_s - self._clock.monotonic_s()):
+            log.warning("some replicas of a drained node are not running elsewhere yet", node=node.hostname)
+
+    def replacement_check(self, slots: frozenset[Slot]) -> Callable[[], Awaitable[bool]]:
+        """Return a check that the replicas run again. It stops waiting for unschedulable ones after UNPLACED_S."""
+        began_s = self._clock.monotonic_s()
+
+        async def are_there() -> bool:
+            return (await pending_replicas(await self.manager(), slots)).is_done(self._clock.monotonic_s() - began_s)
+
+        return are_there
+
+    async def is_empty(self, node: Node) -> bool:
+        """A node that is down or has left counts as empty."""
+        now = await self.read(node)
+        if now is None or now.state == "down":
+            return True
+        tasks = await (await self.manager()).tasks({"node": [node.id]})
+        return not any(task.state in _LIVE for task in tasks)
+
+    async def wait_until(self, condition: Callable[[], Awaitable[bool]], within_s: float) -> bool:
+        """Poll until the condition holds, or return False on timeout. Retry during leader elections."""
+        deadline_s = self._clock.monotonic_s() + within_s
+        while True:
+            try:
+                if await condition():
+                    return True
+            except (UnavailableError, NotReadyError):
+                if self._clock.monotonic_s() >= deadline_s:
+                    raise
+            if self._clock.monotonic_s() >= deadline_s:
+                return False
+            await self._clock.sleep(POLL_S)

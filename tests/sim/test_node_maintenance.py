@@ -1,0 +1,286 @@
+"""`skep drain` and `skep activate` under crashes, rollouts and changes made with docker."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+import pytest
+
+from skep.controller.control_plane import ControlPlane
+from skep.model.engine import StaticCluster
+from skep.model.errors import NotFoundError, RefusedError, UnavailableError
+from skep.model.service_drain import nodes_left
+from skep.model.spec import Key
+from skep.model.views import NodeView
+from tests.fakes.kernel import Observer
+from tests.sim.controller import Simulation, managers, simulation, workers, workload
+from tests.sim.loop import run
+from tests.sim.test_clusters import found
+from tests.sim.test_drains import image, keeps, settled, waiting
+
+Body = Callable[[Simulation, ControlPlane, NodeView], Awaitable[None]]
+
+
+def on_a_swarm(body: Body, *more: object) -> None:
+    """Run `body` with the older of two workers, in a Swarm of three nodes with nine replicas of web."""
+
+    async def main() -> None:
+        sim = simulation(seed=1)
+        async with sim.running() as core:
+            await sim.apply(managers(), workers(1))
+            await sim.converged(200)
+            node = (await core.nodes()).nodes[1]
+            await sim.apply(workers(2), workload(count=9), *more)
+            await settled(sim, 9, 200)
+            sim.world.watch(one_drain_at_a_time(sim))
+            await body(sim, core, node)
+            assert_nothing_left(sim)
+        assert not sim.world.violations, sim.world.violations[0]
+
+    run(main)
+
+
+def one_drain_at_a_time(sim: Simulation) -> Observer:
+    return lambda what, by_us: f"{what}: replicas leave {avoided(sim)}" if len(avoided(sim)) > 1 else None
+
+
+def avoided(sim: Simulation) -> set[str]:
+    return {node for service in sim.world.swarms()[0].services.listed() for node in nodes_left(service.spec)}
+
+
+def assert_nothing_left(sim: Simulation) -> None:
+    [swarm] = sim.world.swarms()
+    assert not any("node.id!=" in str(s.spec) or "skep.leaving" in s.labels for s in swarm.services.listed())
+    assert not any(node.labels for node in swarm.nodes.values() if node.availability == "active")
+
+
+async def current(core: ControlPlane, node: NodeView) -> NodeView:
+    return next(one for one in (await core.nodes()).nodes if one.id == node.id)
+
+
+async def outcome(sim: Simulation, core: ControlPlane, node: NodeView) -> NodeView:
+    """Wait until the node is no longer draining."""
+    for _ in range(200):
+        await sim.clock.sleep(5)
+        if (now := await current(core, node)).availability != "draining":
+            return now
+    raise AssertionError(now)
+
+
+async def drain(sim: Simulation, core: ControlPlane, node: NodeView, force: bool = False) -> None:
+    await core.drain(node.name, "", "ada", "new disk", force=force)
+    assert (await outcome(sim, core, node)).availability == "drained"
+
+
+def docker_node_update(sim: Simulation, node: NodeView, availability: str) -> None:
+    [swarm] = sim.world.swarms()
+    swarm.update_node(node.id, swarm.nodes[node.id].version, availability, None, None)
+
+
+@pytest.mark.parametrize("killed_after_s", [0.0, 2.0, 9.0, 14.0, 60.0])
+@pytest.mark.parametrize(("updating", "least"), [({}, 9), ({"MaxSurge": 0, "MaxUnavailable": 1}, 8)])
+def test_a_drain_keeps_to_max_unavailable_across_a_crash(updating: object, least: int, killed_after_s: float) -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        await found(sim, "10.9.5.1", "10.9.5.2", "10.9.5.3")
+        async with sim.running() as core:
+            await sim.apply({**workload(count=9), "Updating": updating})
+            await settled(sim, 9, 200)
+            sim.world.watch(keeps(sim.world, "web", least))
+            change = await core.drain("10.9.5.2", "prod", "ada", "new disk")
+            assert [effect.replicas for effect in change.effects] == [3]
+            await sim.clock.sleep(killed_after_s)
+        async with sim.running() as core:
+            node = await outcome(sim, core, change.node)
+            assert (node.availability, node.drained_by, node.why, node.detail) == ("drained", "ada", "new disk", "")
+            await settled(sim, 9, 60)
+            assert node.id not in {m.node_id for m in (await core.view(Key.parse("workload/web"))).members}
+            assert [e.message for e in await core.events(0, 0, "cluster/prod")] == [
+                f"node {node.name} is being drained by ada: new disk",
+                f"node {node.name} was drained by ada: new disk",
+            ]
+        assert_nothing_left(sim)
+        assert not await sim.store.list("draining/")
+        assert not sim.world.violations, sim.world.violations[0]
+
+    run(main)
+
+
+@pytest.mark.parametrize("after_s", [0.0, 3.0])
+@pytest.mark.parametrize("with_docker", [False, True])
+def test_activating_in_mid_drain_leaves_nothing_behind(after_s: float, with_docker: bool) -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.watch(keeps(sim.world, "web", 9))
+        await core.drain(node.name, "", "ada")
+        await sim.clock.sleep(after_s)
+        assert (await current(core, node)).availability == "draining"
+        if with_docker:
+            docker_node_update(sim, node, "active")
+        else:
+            await core.activate(node.name, "", "bob")
+        await sim.clock.sleep(60)
+        assert await current(core, node) == node
+        await settled(sim, 9, 0)
+
+    on_a_swarm(body)
+
+
+def test_drains_queue_and_the_last_node_is_refused() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.watch(keeps(sim.world, "web", 9))
+        last, *others = (await core.nodes()).nodes
+        for other in others:
+            assert (await core.drain(other.name, "", "ada")).changed
+        again = await core.drain(node.name, "", "bob")
+        assert (again.changed, again.node.drained_by) == (False, "ada")
+        with pytest.raises(RefusedError, match="web: there is no other active node"):
+            await core.drain(last.name, "", "ada")
+        assert [(await outcome(sim, core, other)).availability for other in others] == ["drained"] * 2
+
+    on_a_swarm(body)
+
+
+@pytest.mark.parametrize("rollout_first", [False, True])
+def test_a_drain_and_a_group_rollout_take_turns(rollout_first: bool) -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.watch(keeps(sim.world, "web", 9))
+        manager = (await core.nodes()).nodes[0]
+        if not rollout_first:
+            await core.drain(manager.name, "", "ada")
+        await sim.apply(workers(2, Size="big"))
+        await sim.until(lambda _: bool(avoided(sim)), 100)
+        if rollout_first:
+            with pytest.raises(RefusedError, match="is being removed by its group"):
+                await core.activate(avoided(sim).pop(), "", "ada")
+        await drain(sim, core, manager)
+        await settled(sim, 9, 600)
+        assert sim.world.acts["remove node"] == 2
+
+    on_a_swarm(body)
+
+
+def test_a_release_waits_for_a_drain() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await core.drain(node.name, "", "ada")
+        await sim.apply(workload(count=9, image="web:2"))
+        await sim.clock.sleep(3)
+        assert "a node is being drained" in str(await waiting(sim))
+        await settled(sim, 9, 600)
+        assert (image(sim), (await current(core, node)).availability) == ("web:2", "drained")
+
+    on_a_swarm(body)
+
+
+def test_a_pinned_service_needs_force() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await sim.apply({**workload("db", 1), "Constraints": [f"node.hostname=={node.name}"]})
+        await sim.converged(100)
+        effects = (await core.drain(node.name, "", "ada", dry_run=True)).effects
+        assert [(e.service, e.effect, e.needs_force) for e in effects] == [("db", "stop", True), ("web", "move", False)]
+        with pytest.raises(RefusedError, match="db: no other active node satisfies"):
+            await core.drain(node.name, "", "ada")
+        assert await current(core, node) == node
+        sim.world.watch(keeps(sim.world, "web", 9))
+        await drain(sim, core, node, force=True)
+        assert (await current(core, node)).detail == "db.1 had not started elsewhere when the drain ended"
+        await core.activate(node.name, "", "ada")
+        await sim.until(lambda _: sim.world.running("db") == 1, 60)
+
+    on_a_swarm(body)
+
+
+def test_a_drain_is_cancelled_if_replicas_cannot_move() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.watch(keeps(sim.world, "web", 9))
+        await core.drain(node.name, "", "ada")
+        await sim.clock.sleep(2)
+        for other in (await core.nodes()).nodes:
+            docker_node_update(sim, other, "pause")
+        now = await outcome(sim, core, node)
+        assert now.availability == "active"
+        assert "could not move web." in now.detail
+        await settled(sim, 9, 100)
+
+    on_a_swarm(body)
+
+
+def test_a_drained_machine_is_not_replaced_until_it_is_activated() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await drain(sim, core, node)
+        sim.world.cut(sim.world.machines[node.machine], 5000)
+        await sim.clock.sleep(400)
+        now = await current(core, node)
+        assert (now.state, now.availability) == ("down", "drained")
+        await core.activate(node.name, "", "ada")
+        await sim.until(lambda _: node.machine not in sim.world.machines, 400)
+
+    on_a_swarm(body)
+
+
+@pytest.mark.parametrize("group", [workers(1), workers(2, Size="big")], ids=["scale-down", "rollout"])
+def test_a_group_removes_its_drained_machine_first(group: object) -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await drain(sim, core, node)
+        before = set(sim.world.machines)
+        await sim.apply(group)
+        await sim.until(lambda _: bool(before - set(sim.world.machines)), 200)
+        assert before - set(sim.world.machines) == {node.machine}
+        await settled(sim, 9, 600)
+
+    on_a_swarm(body)
+
+
+def test_a_global_workload_is_ready_without_the_drained_node() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await drain(sim, core, node)
+        await sim.converged(60)
+        assert sim.world.running("agent") == 2
+        await core.activate(node.name, "", "ada")
+        await sim.until(lambda _: sim.world.running("agent") == 3, 60)
+
+    on_a_swarm(body, {"Name": "agent", "Image": "web:1", "Mode": "global"})
+
+
+@pytest.mark.parametrize(("availability", "shown"), [("pause", "paused"), ("drain", "drained")])
+def test_a_change_with_docker_is_shown_and_can_be_undone(availability: str, shown: str) -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        docker_node_update(sim, node, availability)
+        await sim.clock.sleep(40)
+        assert await current(core, node) == replace(node, availability=shown)
+        assert {m.availability for m in (await core.view(Key.parse("group/workers"))).members} == {"active", shown}
+        assert (await core.activate(node.name, "", "ada")).node == node
+
+    on_a_swarm(body)
+
+
+def test_a_node_is_found_by_each_of_its_names() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        manager = (await core.nodes()).nodes[0]
+        for name in (manager.id, manager.name, manager.address, manager.machine, manager.logical_id):
+            assert (await core.activate(name, "", "ada")).node == manager
+        with pytest.raises(NotFoundError, match=f"Did you mean {node.name}"):
+            await core.drain(f"{node.name}x", "", "ada")
+        with pytest.raises(RefusedError, match="matches 3 nodes"):
+            await core.drain(node.id[:4], "", "ada")
+        with pytest.raises(NotFoundError, match="there is no cluster moon; known: managers"):
+            await core.drain(node.name, "moon", "ada")
+
+    on_a_swarm(body)
+
+
+def test_plain_engines_and_unreachable_clusters_are_explained() -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        await found(sim, "10.9.5.1")
+        sim.world.add_engine("e1")
+        sim.static += (StaticCluster("edge", ("sim://e1",)),)
+        async with sim.running() as core:
+            with pytest.raises(RefusedError, match="Cluster edge is not a Swarm"):
+                await core.drain("e1", "", "ada")
+        sim.static += (StaticCluster("moon", ("sim://nowhere",)),)
+        async with sim.running() as core:
+            listed = await core.nodes()
+            assert (len(listed.nodes), len(listed.errors)) == (1, 1)
+            with pytest.raises(UnavailableError, match="add --cluster prod"):
+                await core.drain("10.9.5.1", "", "ada")
+
+    run(main)
