@@ -3,8 +3,11 @@
 import pytest
 
 from tests.e2e.log_follower import applied, spec
+from tests.e2e.machine import docker
 from tests.e2e.specs import QUICKSTART_CENSUS, quickstart
+from tests.e2e.test_rollout import traffic
 from tests.e2e.waiting import eventually
+from tests.e2e.watch import TaskWatch
 from tests.e2e.world import World
 
 pytestmark = pytest.mark.docker
@@ -36,3 +39,62 @@ def test_logs_merge_the_output_of_all_nodes(swarm: World) -> None:
         assert {label.partition("@")[2] for label in labels} == {node["Hostname"] for node in swarm.nodes()}
         assert (list(times), done.stderr.count("oops"), done.returncode) == (sorted(times), 3, 0)
         assert skep.run("workload", "logs", "talk.2", "--no-prefix") == "one\ntwo\n"
+
+
+# --- drain, activate
+
+
+def nodes_of(swarm: World, workload: str) -> list[str]:
+    """The node of each running replica, as docker reports it."""
+    return docker(
+        swarm.manager(), "service", "ps", workload, "-f", "desired-state=running", "--format={{.Node}}"
+    ).split()
+
+
+def busiest_node(swarm: World, workload: str) -> str:
+    nodes = nodes_of(swarm, workload)
+    return max(nodes, key=nodes.count)
+
+
+def has_traces_of_a_drain(swarm: World, node: str) -> bool:
+    text = docker(swarm.manager(), "node", "inspect", node) + str([one["Spec"] for one in swarm.services().values()])
+    return any(trace in text for trace in ("skep.drain", "skep.leaving", "node.id!="))
+
+
+def test_a_drain_survives_a_crash_and_loses_no_request(swarm: World) -> None:
+    skep, node = swarm.skep, busiest_node(swarm, "web")
+    try:
+        with traffic(skep, "web") as client, TaskWatch(swarm.manager(), "web") as web:
+            skep.run("drain", node, "--why", "new disk", "--detach")
+            skep.kill()
+            skep.start()
+            eventually(lambda: {n["name"]: n["availability"] for n in skep.read("node", "ls")}[node], "drained")
+        assert (web.least, client["lost"]) == (5, 0)
+        assert node not in nodes_of(swarm, "web")
+        skep.run("wait", "managers", "workers", "web")
+        assert f"{node} is drained" in skep.run("group", "ls")
+        assert "new disk" in skep.run("node", "ls")
+    finally:
+        skep.run("activate", node)
+    assert not has_traces_of_a_drain(swarm, node)
+    eventually(swarm.census, QUICKSTART_CENSUS)
+
+
+@pytest.mark.slow
+def test_a_drain_keeps_to_max_unavailable_and_can_be_cancelled(swarm: World) -> None:
+    skep = swarm.skep
+    skep.apply("{Name: paced, Image: 'skep/web:1', Count: 9, Updating: {MaxSurge: 0, MaxUnavailable: 1}}")
+    node = busiest_node(swarm, "paced")
+    try:
+        with TaskWatch(swarm.manager(), "paced") as paced:
+            skep.run("drain", node, "--detach")
+            eventually(lambda: nodes_of(swarm, "paced").count(node) < 3, True)
+            skep.run("activate", node)
+            eventually(lambda: has_traces_of_a_drain(swarm, node), False)
+            skep.run("wait", "paced", "web")
+            skep.run("drain", node)
+        assert paced.least >= 8
+        assert node not in nodes_of(swarm, "paced")
+    finally:
+        skep.run("activate", node)
+        skep.run("workload", "rm", "paced", "--wait")

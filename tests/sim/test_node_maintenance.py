@@ -206,7 +206,7 @@ def test_a_drain_is_cancelled_if_replicas_cannot_move() -> None:
 def test_a_drained_machine_is_not_replaced_until_it_is_activated() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         await drain(sim, core, node)
-        sim.world.cut(sim.world.machines[node.machine], 5000)
+        sim.world.sicken(sim.world.machines[node.machine])
         await sim.clock.sleep(400)
         now = await current(core, node)
         assert (now.state, now.availability) == ("down", "drained")
@@ -255,16 +255,27 @@ def test_a_change_with_docker_is_shown_and_can_be_undone(availability: str, show
 def test_a_node_is_found_by_each_of_its_names() -> None:
     async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
         manager = (await core.nodes()).nodes[0]
-        for name in (manager.id, manager.name, manager.address, manager.machine, manager.logical_id):
+        for name in (manager.id, manager.id[:4], manager.name, manager.address, manager.machine, manager.logical_id):
             assert (await core.activate(name, "", "ada")).node == manager
         with pytest.raises(NotFoundError, match=f"Did you mean {node.name}"):
             await core.drain(f"{node.name}x", "", "ada")
-        with pytest.raises(RefusedError, match="matches 3 nodes"):
-            await core.drain(node.id[:4], "", "ada")
         with pytest.raises(NotFoundError, match="there is no cluster moon; known: managers"):
             await core.drain(node.name, "moon", "ada")
 
     on_a_swarm(body)
+
+
+def test_an_ambiguous_name_needs_a_cluster() -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        await found(sim, "10.9.5.1")
+        sim.static += (replace(sim.static[0], name="twin"),)
+        async with sim.running() as core:
+            with pytest.raises(RefusedError, match=r"matches 2 nodes: .* in prod.* in twin.* or --cluster"):
+                await core.drain("10.9.5.1", "", "ada")
+            assert (await core.drain("10.9.5.1", "twin", "ada")).node.cluster == "twin"
+
+    run(main)
 
 
 def test_plain_engines_and_unreachable_clusters_are_explained() -> None:

@@ -319,11 +319,9 @@ class Forecast:
             return self._of_old_machine(kinds)
         if member.drift:
             return Next("repaired in place")
-        if member.sick_s > 0 and member.in_maintenance:
-            return Next("kept until its node is activated")
         if member.sick_s > 0:
             at_s = self.look_s + replaced_in_s(desired, member)
-            return Next("replaced if still unhealthy", at_s)
+            return Next("kept while drained") if member.in_maintenance else Next("replaced if still unhealthy", at_s)
         return Next()
 
     def _of_old_machine(self, kinds: set[NoteKind]) -> Next:

@@ -1,0 +1,76 @@
+"""The predicted effects of a drain."""
+
+from dataclasses import replace
+
+import pytest
+
+from skep.model.engine import Node, Service, Task
+from skep.model.json import JsonObject
+from skep.model.nodes import DRAIN_LABEL, Availability, availability_of
+from skep.model.service_drain import OWN_LABELS, leaving
+from skep.planner.drain_effects import drain_effects
+
+A = Node("a", 1, "a", "10.0.0.1", "worker", "active", "ready", "", "", False, "", {}, {}, 0, "linux", "x86_64")
+B = replace(A, id="b", hostname="b", architecture="aarch64")
+STOP_FIRST: JsonObject = {"Order": "stop-first", "Parallelism": 1}
+VOLUME: JsonObject = {"ContainerSpec": {"Mounts": [{"Source": "data"}, {"Source": "/etc", "ReadOnly": True}]}}
+
+
+def service(count: int, **fields: JsonObject) -> Service:
+    spec: JsonObject = {"Mode": {"Replicated": {"Replicas": count}}, "UpdateConfig": {"Order": "start-first"}, **fields}
+    return Service("s", 1, "web", dict.fromkeys(OWN_LABELS, "x"), spec, "", "", 0)
+
+
+def tasks(nodes: str) -> list[Task]:
+    return [Task(f"t{n}", "s", node, n, "running", "running", "", "", "", 1) for n, node in enumerate(nodes, 1)]
+
+
+@pytest.mark.parametrize(
+    ("one", "nodes", "effect", "needs_force", "detail"),
+    [
+        (service(1), "a", "move", False, "after its replacement"),
+        (service(1, TaskTemplate=VOLUME), "a", "replace", True, "would be down"),
+        (service(2, UpdateConfig=STOP_FIRST), "aa", "replace", False, "pace of a rollout"),
+        (service(3, UpdateConfig=STOP_FIRST), "ab", "replace", True, "only 2 of 3"),
+        (replace(service(2), labels={}), "aa", "replace", True, "would be down"),
+        (replace(service(2), labels={}), "ab", "replace", False, "at once"),
+        (replace(service(2), update_state="paused"), "ab", "replace", True, "rollout is unfinished"),
+        (service(0, Mode={"Global": {}}), "ab", "stop", False, "keeps running"),
+        (service(0, Mode={"Global": {}}), "a", "stop", True, "no other node"),
+        (service(2, TaskTemplate={"RestartPolicy": {"Condition": "none"}}), "ab", "stop", True, "job"),
+        (service(3, TaskTemplate={"Placement": {"MaxReplicas": 2}}), "aab", "stop", True, "2 per node"),
+        (
+            service(1, TaskTemplate={"Placement": {"Platforms": [{"OS": "linux", "Architecture": "amd64"}]}}),
+            "a",
+            "stop",
+            True,
+            "platform",
+        ),
+        (
+            service(2, EndpointSpec={"Ports": [{"PublishMode": "host", "PublishedPort": 80}]}),
+            "ab",
+            "stop",
+            True,
+            "80/tcp",
+        ),
+    ],
+)
+def test_the_effect_on_a_service(one: Service, nodes: str, effect: str, needs_force: bool, detail: str) -> None:
+    [found] = drain_effects(A, [A, B], [one], tasks(nodes))
+    assert (found.effect, found.needs_force) == (effect, needs_force)
+    assert detail in found.detail
+
+
+def test_written_volumes_are_left_behind() -> None:
+    assert drain_effects(A, [A, B], [service(2, TaskTemplate=VOLUME)], tasks("ab"))[0].volumes == ("data",)
+
+
+def test_an_empty_node_is_needed_by_replicas_that_leave_another() -> None:
+    nodes, web = [A, replace(B, availability="pause")], service(1)
+    assert drain_effects(A, nodes, [web], tasks("b")) == ()
+    assert drain_effects(A, nodes, [replace(web, spec=leaving(web.spec, ["b"]))], tasks("b"))[0].needs_force
+
+
+@pytest.mark.parametrize("label", ["", "[]", '{"Who": 1}'])
+def test_a_malformed_drain_label_is_ignored(label: str) -> None:
+    assert availability_of(replace(A, availability="pause", labels={DRAIN_LABEL: label})) is Availability.PAUSED
