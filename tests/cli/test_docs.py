@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import certs, plugins, status, tables
+from skep.cli import certs, nodes, plugins, status, tables
 from skep.cli.commands import COMMANDS
 from skep.cli.output import Table
 from skep.cli.tables import PROBLEM_STATES
@@ -28,7 +28,14 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
 
 @pytest.mark.parametrize(
     "table",
-    [status.clusters([]), status.engines({"engines": []}), plugins.plugins([]), certs.certificates([])],
+    [
+        tables.nodes([]),
+        nodes.effects_table([]),
+        status.clusters([], []),
+        status.engines({"engines": []}),
+        plugins.plugins([]),
+        certs.certificates([]),
+    ],
 )
 def test_the_columns_of_clusters_plugins_and_certificates_are_listed(table: Table) -> None:
     assert f"| {' '.join(table.columns)} |" in PAGE

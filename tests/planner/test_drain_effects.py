@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.model.engine import Node, Service, Task
+from skep.model.engine import Compute, Node, Service, Task
 from skep.model.json import JsonObject
 from skep.model.nodes import DRAIN_LABEL, Availability, availability_of
 from skep.model.service_drain import OWN_LABELS, leaving
@@ -59,6 +59,12 @@ def test_the_effect_on_a_service(one: Service, nodes: str, effect: str, needs_fo
     [found] = drain_effects(A, [A, B], [one], tasks(nodes))
     assert (found.effect, found.needs_force) == (effect, needs_force)
     assert detail in found.detail
+
+
+@pytest.mark.parametrize(("memory", "effect"), [(299, "stop"), (300, "move")])
+def test_all_reservations_must_fit(memory: int, effect: str) -> None:
+    reserving = [replace(task, reserved=Compute(0, 100)) for task in tasks("aab")]
+    assert drain_effects(A, [A, replace(B, capacity=Compute(1, memory))], [service(3)], reserving)[0].effect == effect
 
 
 def test_written_volumes_are_left_behind() -> None:

@@ -65,7 +65,7 @@ def drain(
     node, effects = change["node"], change["effects"]
     name = plain(node["name"])
     if form == "table" and effects:
-        say(*show_whole(_effects(effects)), "")
+        say(*show_whole(effects_table(effects)), "")
         flush()
     if dry_run:
         emit(change, form, lambda: [("" if effects else f"No replicas run on {name}. ") + "Nothing was changed."])
@@ -106,7 +106,8 @@ def _path(name: str, action: str) -> str:
     return f"/v1/nodes/{quoted(name)}/{action}"
 
 
-def _effects(effects: list[View]) -> Table:
+def effects_table(effects: list[View]) -> Table:
+    """A line for each service that a drain affects."""
     rows = tuple(
         (
             one["service"],

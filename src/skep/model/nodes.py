@@ -46,6 +46,7 @@ class NodeSummary:
 
 
 def summary_of(node: Node) -> NodeSummary:
+    """Omit the fields that change often, so that an idle group needs no new plan."""
     return NodeSummary(node.id, node.hostname, address_of(node), availability_of(node), drain_of(node))
 
 
@@ -55,6 +56,7 @@ def address_of(node: Node) -> str:
 
 
 def availability_of(node: Node) -> Availability:
+    """A node is draining from `skep drain` until its replicas run elsewhere."""
     drain = drain_of(node)
     if drain is not None and not drain.done:
         return Availability.DRAINING

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
-from skep.model.engine import LIVE, Node, Service, Task, platform, runs_on
+from skep.model.engine import LIVE, NO_COMPUTE, Compute, Node, Service, Task, platform, runs_on
 from skep.model.json import Json, list_at, object_at, value_at
 from skep.model.service_drain import (
     is_moved,
@@ -81,6 +81,7 @@ class _Scheduler:
         self._placed: dict[str, list[Service]] = {node.id: [] for node in nodes}
         self._slots: defaultdict[str, set[int]] = defaultdict(set)
         self._ports = {service.id: _host_ports(service) for service in services}
+        self._reserved = {task.service_id: task.reserved for task in sorted(tasks, key=lambda t: t.created_s)}
         by_id = {service.id: service for service in services}
         for task in tasks:
             if task.desired_state in LIVE and task.node_id in self._placed and task.service_id in by_id:
@@ -122,6 +123,12 @@ class _Scheduler:
                 lambda node: not any(ports & self._ports[other.id] for other in self._placed[node.id]),
                 f"host port {', '.join(sorted(ports))} is in use on the other nodes",
             )
+        if (needed := self._reserved[service.id]) != NO_COMPUTE:
+            yield lambda node: self._has_room(node, needed), "no other active node has enough unreserved CPU and memory"
+
+    def _has_room(self, node: Node, needed: Compute) -> bool:
+        total = sum((self._reserved[other.id] for other in self._placed[node.id]), needed)
+        return total.nano_cpus <= node.capacity.nano_cpus and total.memory_bytes <= node.capacity.memory_bytes
 
 
 def _host_ports(service: Service) -> frozenset[str]:
