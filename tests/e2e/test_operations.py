@@ -98,3 +98,25 @@ def test_a_drain_keeps_to_max_unavailable_and_can_be_cancelled(swarm: World) -> 
     finally:
         skep.run("activate", node)
         skep.run("workload", "rm", "paced", "--wait")
+
+
+@pytest.mark.slow
+def test_a_drain_that_gets_stuck_is_cancelled_and_stops_no_replica(swarm: World) -> None:
+    skep = swarm.skep
+    skep.apply("{Name: stuck, Image: 'skep/web:1', Count: 6, Updating: {MaxSurge: 1, MinReady: 10s}}")
+    node = busiest_node(swarm, "stuck")
+    others = {one["Hostname"] for one in swarm.nodes()} - {node}
+    try:
+        with TaskWatch(swarm.manager(), "stuck") as stuck:
+            skep.run("drain", node, "--detach")
+            eventually(lambda: "skep.leaving" in swarm.services()["stuck"]["Spec"]["Labels"], True)
+            for other in others:
+                docker(swarm.manager(), "node", "update", "--availability=pause", other)
+            eventually(lambda: "could not move" in skep.run("logs", "cluster/managers"), True)
+            skep.run("wait", "stuck", "web")
+        assert stuck.least == 6
+        assert not has_traces_of_a_drain(swarm, node)
+    finally:
+        for name in (node, *others):
+            skep.run("activate", name)
+        skep.run("workload", "rm", "stuck", "--wait")

@@ -43,6 +43,16 @@ def one_drain_at_a_time(sim: Simulation) -> Observer:
     return lambda what, by_us: f"{what}: replicas leave {avoided(sim)}" if len(avoided(sim)) > 1 else None
 
 
+def unconstrained_before_active(sim: Simulation) -> Observer:
+    """A real Swarm stops the tasks of an active node that violate a constraint."""
+
+    def observe(what: str, by_us: bool) -> str | None:
+        active = {node.id for node in sim.world.swarms()[0].nodes.values() if node.availability == "active"}
+        return f"{what}: an active node is avoided" if active & avoided(sim) else None
+
+    return observe
+
+
 def avoided(sim: Simulation) -> set[str]:
     return {node for service in sim.world.swarms()[0].services.listed() for node in nodes_left(service.spec)}
 
@@ -116,6 +126,7 @@ def test_activating_in_mid_drain_leaves_nothing_behind(after_s: float, with_dock
         if with_docker:
             docker_node_update(sim, node, "active")
         else:
+            sim.world.watch(unconstrained_before_active(sim))
             await core.activate(node.name, "", "bob")
         await sim.clock.sleep(60)
         assert await current(core, node) == node
@@ -193,6 +204,7 @@ def test_a_drain_is_cancelled_if_replicas_cannot_move() -> None:
         sim.world.watch(keeps(sim.world, "web", 9))
         await core.drain(node.name, "", "ada")
         await sim.clock.sleep(2)
+        sim.world.watch(unconstrained_before_active(sim))
         for other in (await core.nodes()).nodes:
             docker_node_update(sim, other, "pause")
         now = await outcome(sim, core, node)

@@ -209,8 +209,8 @@ def events(client: Client, follow: bool, since: tuple[int, float], form: str) ->
 def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form: str) -> None:
     """Show skep's decisions and their reasons.
 
-    Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, or a unique name. For the
-    output of containers, use `skep workload logs`.
+    Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, cluster/NAME, or a unique
+    name. For the output of containers, use `skep workload logs`.
 
     \b
     Examples:
@@ -220,8 +220,8 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
     """
     from skep.cli.resources import full_key, warn_if_misspelt  # noqa: PLC0415
 
-    named = full_key(client, key) if key else ""
-    if form == "table" and not named.startswith("group/") and sys.stdout.isatty() and sys.stderr.isatty():
+    named = full_key(client, key) if key and not key.startswith("cluster/") else key
+    if form == "table" and not named.startswith(("group/", "cluster/")) and sys.stdout.isatty() and sys.stderr.isatty():
         command = f"skep workload logs {plain(named.removeprefix('workload/')) or 'NAME'}"
         sys.stderr.write(f"These are skep's decisions. For the output of containers, run `{command}`.\n")
     if follow:

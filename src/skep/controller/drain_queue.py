@@ -123,14 +123,17 @@ class DrainQueue:
                 await self._announce(cluster, node, "Activated", f"was activated {attribution(who, why)}")
 
     async def _undo(self, cluster: str, node: Node) -> None:
-        steps = self._steps(cluster)
+        """Remove the constraints first: when a node becomes active, Swarm stops every task there that violates one."""
+        attempt, steps = self._current.get(cluster), self._steps(cluster)
+        if attempt is not None and attempt.node.id == node.id:
+            attempt.cancelled = True
+        await steps.moves.end(node)
         await steps.update(
             node,
             lambda now: now.availability == "active" and DRAIN_LABEL not in now.labels,
             availability="active",
             labels=lambda now: labels_with(now, None),
         )
-        await steps.moves.end(node)
 
     # --- The worker of a cluster
 
@@ -161,7 +164,7 @@ class DrainQueue:
         async with self._locks[cluster]:
             queued = await self._queued(cluster) if cluster in self._clusters.standing() else []
             if queued:
-                self._current[cluster] = _Attempt(*queued[0], self._steps(cluster), self._clock)
+                self._current[cluster] = _Attempt(*queued[0], self._steps(cluster), self._clock, self._locks[cluster])
                 return self._current[cluster]
             await self._store.delete(MARK + cluster, term=self._term)
             self._budget.requested.discard(cluster)
@@ -231,9 +234,11 @@ class _SupersededError(Exception):
 class _Attempt:
     """One attempt at a drain. Every wait and every change of the node first checks that the request still stands."""
 
-    def __init__(self, node: Node, drain: Drain, steps: NodeDrain, clock: Clock) -> None:
+    def __init__(self, node: Node, drain: Drain, steps: NodeDrain, clock: Clock, lock: asyncio.Lock) -> None:
+        """`lock` excludes the requests for this cluster."""
         self.node, self.drain, self.progress = node, drain, ""
-        self._steps, self._clock = steps, clock
+        self.cancelled = False
+        self._steps, self._clock, self._lock = steps, clock, lock
         self._slots: frozenset[Slot] = frozenset()
 
     async def move(self, held: Callable[[], Awaitable[str]], timeout_s: float) -> str:
@@ -265,7 +270,9 @@ class _Attempt:
                 return f"a rollout was still in progress after {limit_s:.0f} s"
             if not force and (obstacle := harm(await effects_on(await self._steps.manager(), node))):
                 return obstacle
-        await moves.begin(node)
+        async with self._lock:
+            await self.check()
+            await moves.begin(node)
         await self._wait(has_moved, limit_s)
         stuck = [] if force else await moves.remaining(node)
         return f"could not move {', '.join(stuck)}" if stuck else ""
@@ -293,7 +300,7 @@ class _Attempt:
         self._unchanged(await self._steps.read(self.node))
 
     def _unchanged(self, now: Node | None) -> Node:
-        if now is None or drain_of(now) != self.drain:
+        if self.cancelled or now is None or drain_of(now) != self.drain:
             raise _SupersededError
         return now
 

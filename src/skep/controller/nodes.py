@@ -17,7 +17,7 @@ from skep.model.spec import Key, Kind
 from skep.model.views import KeyView, NodeChangeView, NodeListView, NodeView
 from skep.ports import Clock
 
-LIST_S = 5.0
+LIST_S = 10.0
 """Timeout for listing the nodes of one Swarm. Without a leader, its managers block requests for 20 s."""
 
 ID_PREFIX_MIN = 4
@@ -143,7 +143,8 @@ class Nodes:
         except (SkepError, TimeoutError) as error:
             if self._why_no_swarm(cluster):
                 return [], ""
-            self._clusters.doubt(cluster)
+            if isinstance(error, UnavailableError):
+                self._clusters.doubt(cluster)
             return [], f"cannot list the nodes of cluster {cluster}: {str(error) or f'no response within {LIST_S:g} s'}"
         machines = await self._machines(cluster)
         in_order = sorted(nodes, key=lambda node: (node.role, node.hostname, node.id))
