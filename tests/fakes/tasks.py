@@ -5,9 +5,10 @@ from collections import Counter
 from collections.abc import Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field
+from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from skep.model.engine import Service, Task
+from skep.model.engine import Compute, Service, Task
 from skep.model.json import JsonObject
 
 if TYPE_CHECKING:
@@ -159,7 +160,14 @@ def shown_task(service: SimService, task: SimTask) -> Task:
         created_s=task.created_s,
         since_s=task.since_s,
         template=task.made_of,
+        reserved=_reserved(task.made_of),
     )
+
+
+@cache
+def _reserved(template: str) -> Compute:
+    reservations = (json.loads(template).get("Resources") or {}).get("Reservations") or {}
+    return Compute(reservations.get("NanoCPUs", 0), reservations.get("MemoryBytes", 0))
 
 
 def template_of(spec: JsonObject) -> str:
