@@ -8,6 +8,7 @@ import pytest
 from ruamel.yaml import YAML
 
 from skep.cli.commands import COMMANDS, Command
+from skep.model.overview import Attention, ProblemView
 from skep.model.errors import NotReadyError, RefusedError
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
@@ -79,6 +80,25 @@ def test_what_is_printed_is_what_was_agreed(
 def test_the_status_of_nothing_says_what_to_do(shell: Shell, front: FrontDouble) -> None:
     _show(front)
     assert "skep apply -f FILE" in shell.skep("status").out
+
+
+def test_status_lists_problems_by_who_acts_next(shell: Shell, front: FrontDouble) -> None:
+    lost = ProblemView("n", Attention.UNDER_WAY, "node", "n", "w1", "MachineLost", "machine lost", services=("web",))
+    loop = ProblemView("w", Attention.NEEDS_YOU, "workload", "db", "db", "CrashLooping", "exits", error="a\x1b\nb")
+    front.feed.stage("problems", [], [replace(loop, command="skep x"), *(replace(lost, id=f"{n}") for n in range(12))])
+    front.feed.publish()
+    lines = [line.partition(" (for ")[0] for line in shell.skep("status").out.splitlines()]
+    assert lines[lines.index("Needs you:") + 1 :][:7] == [
+        "  workload/db: exits",
+        "    Detail:  a b",
+        "    Command: skep x",
+        "",
+        "Under way:",
+        "  node/w1: machine lost",
+        "    Affects: web",
+    ]
+    assert lines[-1] == "  and 2 more: skep status -o wide"
+    assert shell.skep("status", "-o", "wide").out.count("machine lost") == 12
 
 
 def test_json_is_what_the_server_said(shell: Shell) -> None:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from skep.model.engine import Node, Service
+from skep.model.engine import Compute, Node, Service
 from skep.model.errors import (
     ConflictError,
     NotFoundError,
@@ -222,6 +222,20 @@ async def a_service_runs_its_tasks_until_it_is_removed(bed: Bed) -> None:
     assert await bed.manager.services({"name": [service]}) == []
 
 
+async def tasks_report_their_reservations(bed: Bed) -> None:
+    service = name()
+    spec = service_spec(bed, service)
+    spec["TaskTemplate"]["Resources"] = {"Reservations": {"NanoCPUs": 10**8, "MemoryBytes": 1 << 23}}
+    id = await bed.manager.create_service(spec)
+    placed = {"service": [service], "node": [node.id for node in await bed.manager.nodes()]}
+
+    async def reserved() -> bool:
+        return [task.reserved for task in await bed.manager.tasks(placed)] == [Compute(10**8, 1 << 23)]
+
+    await until(reserved, True, WITHIN_S)
+    await bed.manager.remove_service(id)
+
+
 async def a_name_is_taken_once(bed: Bed) -> None:
     service = name()
     await bed.manager.create_service(service_spec(bed, service, replicas=0))
@@ -361,6 +375,7 @@ CHECKS: list[Check] = [
     of_two_who_write_the_swarms_labels_at_once_one_wins,
     a_worker_does_not_tell_the_swarms_labels,
     a_service_runs_its_tasks_until_it_is_removed,
+    tasks_report_their_reservations,
     a_name_is_taken_once,
     a_spec_that_makes_no_sense_is_refused,
     an_outdated_version_of_a_service_is_a_conflict,

@@ -12,6 +12,7 @@ NOW_S, WINDOW_S = 10_000.0, 600.0
 NO_IMAGE = "No such image: skep/web:9"
 NOWHERE = "no suitable node (insufficient resources on 2 nodes)"
 EXIT = "task: non-zero exit (3)"
+KILLED, MOVED = "task: non-zero exit (255)", "assigned node no longer meets constraints"
 
 
 def task(state: str, error: str = "", ago_s: float = 5.0) -> Task:
@@ -29,6 +30,9 @@ PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
         ("one ended, which is an accident", [[ENDED, RUNS]], None, EXIT),
         ("it ends again and again", [[ENDED, ENDED, COMING]], N.CRASH_LOOPING, EXIT),
         ("and lives for a moment", [[ENDED, ENDED, RUNS]], N.CRASH_LOOPING, EXIT),
+        ("its machine was killed twice", [[*[task("failed", KILLED)] * 2, COMING]], None, KILLED),
+        ("one exit and one drain", [[ENDED, task("rejected", MOVED), COMING]], None, MOVED),
+        ("the program keeps exiting with 255", [[*[task("failed", KILLED)] * 4, COMING]], N.CRASH_LOOPING, KILLED),
         ("our clock was set back", [[*[task("failed", EXIT, -300.0)] * 2, RUNS]], N.CRASH_LOOPING, EXIT),
         ("it was set back far", [[*[task("failed", EXIT, -7000.0)] * 2, RUNS]], None, EXIT),
         ("that was long ago", [[*[task("failed", EXIT, 700.0)] * 3, RUNS]], None, EXIT),

@@ -294,3 +294,14 @@ def test_5_4_a_classic_manager_tells_which_nodes_it_reaches() -> None:
 def test_filters_of_events_are_an_engines(filters: dict[str, list[str]], wanted: bool) -> None:
     event = EngineEvent("container", "health_status: healthy", "c", {"skep.controller": "a"})
     assert decode.matches_filters(event, filters) is wanted
+
+
+@pytest.mark.parametrize("cache", ['"total_inactive_file":30,"inactive_file":1', '"inactive_file":30'], ids=["v1", "v2"])
+def test_use_is_cpu_time_per_second_and_memory_without_cache(cache: str) -> None:
+    answer = (
+        '{"preread":"2026-01-01T00:00:00Z","read":"2026-01-01T00:00:02Z",'
+        '"precpu_stats":{"cpu_usage":{"total_usage":1000}},"cpu_stats":{"cpu_usage":{"total_usage":1500}},'
+        '"memory_stats":{"usage":100,"stats":{' + cache + "}}}"
+    )
+    use = decode.read_use(msgspec.json.decode(answer, type=decode.StatsAnswer))
+    assert (use.nano_cpus, use.memory_bytes) == (250, 70)

@@ -19,6 +19,12 @@ FAILED = frozenset({"failed", "rejected"})
 _NO_IMAGE = re.compile(r"No such image|pull access denied|manifest (for|unknown)|error pulling image", re.IGNORECASE)
 """Task errors that mean a failed pull."""
 
+_NODE_FAULT = re.compile(r"non-zero exit \(255\)|No such container|node no longer meets constraints")
+"""Errors of tasks whose node was restarted or drained. An engine reports code 255 for containers that died with it."""
+
+FULL_HISTORY = 4
+"""Swarm keeps this many exits of a replica. So many are a crash loop in any case: programs can exit with 255 too."""
+
 _ORDER = (NoteKind.IMAGE_PULL_FAILED, NoteKind.UNPLACEABLE, NoteKind.CRASH_LOOPING)
 
 
@@ -59,7 +65,9 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
         return Trouble(None, "")
     if last.state != "running" and _NO_IMAGE.search(failed[-1].error):
         return Trouble(NoteKind.IMAGE_PULL_FAILED, failed[-1].error)
-    return Trouble(NoteKind.CRASH_LOOPING if len(failed) >= CRASH_LOOP_ENDS else None, failed[-1].error)
+    crashes = sum(not _NODE_FAULT.search(task.error) for task in failed)
+    is_looping = crashes >= CRASH_LOOP_ENDS or len(failed) >= FULL_HISTORY
+    return Trouble(NoteKind.CRASH_LOOPING if is_looping else None, failed[-1].error)
 
 
 def _most_common(found: Sequence[Trouble]) -> Trouble:
