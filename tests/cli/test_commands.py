@@ -8,8 +8,8 @@ import pytest
 from ruamel.yaml import YAML
 
 from skep.cli.commands import COMMANDS, Command
-from skep.model.overview import Attention, ProblemView
 from skep.model.errors import NotReadyError, RefusedError
+from skep.model.overview import Attention, ProblemView
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import KeyView, MemberView

@@ -232,7 +232,7 @@ async def tasks_report_their_reservations(bed: Bed) -> None:
     async def reserved() -> bool:
         return [task.reserved for task in await bed.manager.tasks(placed)] == [Compute(10**8, 1 << 23)]
 
-    await until(reserved, True, WITHIN_S)
+    await until(reserved, True, within_s=WITHIN_S)
     await bed.manager.remove_service(id)
 
 

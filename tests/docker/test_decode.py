@@ -296,7 +296,9 @@ def test_filters_of_events_are_an_engines(filters: dict[str, list[str]], wanted:
     assert decode.matches_filters(event, filters) is wanted
 
 
-@pytest.mark.parametrize("cache", ['"total_inactive_file":30,"inactive_file":1', '"inactive_file":30'], ids=["v1", "v2"])
+@pytest.mark.parametrize(
+    "cache", ['"total_inactive_file":30,"inactive_file":1', '"inactive_file":30'], ids=["v1", "v2"]
+)
 def test_use_is_cpu_time_per_second_and_memory_without_cache(cache: str) -> None:
     answer = (
         '{"preread":"2026-01-01T00:00:00Z","read":"2026-01-01T00:00:02Z",'

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from skep.model.nodes import Drain
-from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
+from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary
 from skep.model.plan import Note, NoteKind
 from skep.model.state import Condition, ConditionType, Life
 from skep.model.views import KeyView

@@ -154,7 +154,10 @@ def test_a_stuck_release_is_rolled_back_at_the_announced_time() -> None:
         await sim.clock.sleep(20)
         overview = await until(sim, "ImagePullFailed web")
         assert overview.problems[0].then == "without progress, skep rolls back to generation 1"
-        assert ({r.state for r in overview.replicas}, overview.services[0].previous_image) == ({"old", "missing"}, "web:1")
+        assert ({r.state for r in overview.replicas}, overview.services[0].previous_image) == (
+            {"old", "missing"},
+            "web:1",
+        )
         await until(sim, "RollFailed web")
         [rollback] = [event for event in await core.events(0, 0) if event.reason == "RolledBack"]
         assert rollback.at_s == pytest.approx(overview.problems[0].then_at_s, abs=2)
