@@ -31,7 +31,7 @@ PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
         ("it ends again and again", [[ENDED, ENDED, COMING]], N.CRASH_LOOPING, EXIT),
         ("and lives for a moment", [[ENDED, ENDED, RUNS]], N.CRASH_LOOPING, EXIT),
         ("its machine was killed twice", [[*[task("failed", KILLED)] * 2, COMING]], None, KILLED),
-        ("one exit and one drain", [[ENDED, task("rejected", MOVED), COMING]], None, MOVED),
+        ("one exit and one drain", [[ENDED, task("rejected", MOVED), COMING]], None, EXIT),
         ("the program keeps exiting with 255", [[*[task("failed", KILLED)] * 4, COMING]], N.CRASH_LOOPING, KILLED),
         ("our clock was set back", [[*[task("failed", EXIT, -300.0)] * 2, RUNS]], N.CRASH_LOOPING, EXIT),
         ("it was set back far", [[*[task("failed", EXIT, -7000.0)] * 2, RUNS]], None, EXIT),

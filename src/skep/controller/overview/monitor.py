@@ -216,6 +216,8 @@ class Monitor:
         if key.kind is Kind.GROUP:
             _put(self._groups, key, state)
             self._readings = None
+            if new.groups != old.groups:
+                self.cluster_changed(new.cluster)
         self._feed.stage("groups", old.groups, new.groups)
         self._feed.stage("services", old.services, new.services)
         self._feed.stage("replicas", old.replicas, new.replicas)

@@ -82,7 +82,7 @@ class ClusterReader:
         self.observed_s, self.error = 0.0, ""
         self.complete = asyncio.Event()
         """Set once the reservations have been read for the current watchers, or the cluster is stale."""
-        self._watched, self._due = asyncio.Event(), asyncio.Event()
+        self._watched, self._due, self._nodes_read = asyncio.Event(), asyncio.Event(), asyncio.Event()
         self._reservations: dict[str, dict[str, Compute]] = {}
 
     def read_soon(self) -> None:
@@ -91,6 +91,7 @@ class ClusterReader:
     def set_watched(self, watched: bool) -> None:
         if watched and not self._watched.is_set():
             self._watched.set()
+            self._nodes_read.clear()
             self.read_soon()
         elif not watched:
             self._watched.clear()
@@ -140,6 +141,7 @@ class ClusterReader:
             self.error = str(error)
         finally:
             late.cancel()
+            self._nodes_read.set()
 
     def _mark_late(self) -> None:
         self.error = self.error or f"no response within {ANSWER_S:g} s"
@@ -167,10 +169,9 @@ class ClusterReader:
     # --- Reservations
 
     async def _follow_reservations(self) -> None:
-        while await self._watched.wait():
+        while await self._watched.wait() and await self._nodes_read.wait():
             rest_s = await self._timed(self._read_reservations)
-            if self.observed_s or self.error:
-                self.complete.set()
+            self.complete.set()
             await self._clock.sleep(max(rest_s, SLOW_POLL_S if self.kind in CONTAINERS else POLL_S))
 
     async def _read_reservations(self) -> None:
@@ -218,7 +219,7 @@ class ClusterReader:
     # --- Use
 
     async def _follow_use(self) -> None:
-        while await self._watched.wait():
+        while await self._watched.wait() and await self._nodes_read.wait():
             await self._clock.sleep(max(SLOW_POLL_S, await self._timed(self._read_use)))
 
     async def _read_use(self) -> None:
