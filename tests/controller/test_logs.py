@@ -170,9 +170,25 @@ async def test_a_clock_that_is_set_back_loses_no_line(cluster: LogCluster) -> No
     container = cluster.add("web.1")
     viewer = await view(cluster, follow=True)
     await viewer.read()
-    container.write("a", 100)
-    container.write("b", 50)
-    assert await viewer.read() == ["a", "b"]
+    for text, at_s in (("a", 40), ("b", 100), ("c", 50), ("d", 60), ("e", 110)):
+        container.write(text, at_s)
+        assert await viewer.read() == [text]
+        viewer.log.close()
+        await viewer.connect()
+        assert await viewer.read() == []
+
+
+@scenario
+async def test_an_engine_that_repeats_or_skips_a_rotated_file(cluster: LogCluster) -> None:
+    container = cluster.add("web.1")
+    container.follow_jumps = {10: 5, 1010: 1500}
+    viewer = await view(cluster, follow=True)
+    await viewer.read()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(reader, "BUFFER_BYTES", 1 << 20)
+        for numbers in (range(10), range(10, 2000)):
+            texts = write_numbers(container, numbers)
+            assert await viewer.read() == texts
 
 
 @scenario
@@ -253,7 +269,7 @@ async def test_the_cursor_of_a_thousand_replicas_fits_a_header(cluster: LogClust
         container.write("err", stderr=True)
     viewer = await view(cluster)
     assert len(await viewer.read()) == 2000
-    assert len(viewer.cursor) < HEAD_BYTES_MAX * 3 / 4
+    assert len(viewer.cursor) < HEAD_BYTES_MAX * 0.8
 
 
 @scenario

@@ -36,6 +36,8 @@ class LoggingContainer:
     error: SkepError | None = None
     hangs: bool = False
     sent: int = 0
+    follow_jumps: dict[int, int] = field(default_factory=dict)
+    """A follower at one of these entries jumps to another, as an engine's does when the log rotates."""
 
     def write(self, text: str | bytes, at_s: float | None = None, stderr: bool = False, end: bytes = b"\n") -> None:
         """`at_s` counts from EPOCH_NS. By default, each line is a millisecond after the one before."""
@@ -58,6 +60,8 @@ class LoggingContainer:
             if self.error:
                 raise self.error
             index = max(index, self.first)
+            if query["follow"] == "1":
+                index = self.follow_jumps.pop(index, index)
             if not self.hangs and (entries := self.entries[index : index + CHUNK_ENTRIES]):
                 index, self.sent = index + len(entries), self.sent + len(entries)
                 yield b"".join(data for time_ns, data in entries if time_ns >= since_ns)

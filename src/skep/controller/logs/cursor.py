@@ -7,16 +7,30 @@ on the server.
 import hashlib
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Mapping
+from typing import NamedTuple
 
 import msgspec
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.logs import LogLine
 
-Mark = tuple[int, int]
-"""The time of the last line that was read, and the number of lines read with exactly that time."""
 
-START: Mark = (0, 0)
+class Mark(NamedTuple):
+    """The time of the last line that was read, and the number of lines read with exactly that time.
+
+    `set_back_ns` is how far that time lies before the latest one. It is 0 unless the node's clock was set back.
+    """
+
+    time_ns: int = 0
+    lines: int = 0
+    set_back_ns: int = 0
+
+    @property
+    def latest_ns(self) -> int:
+        return self.time_ns + self.set_back_ns
+
+
+START = Mark()
 
 
 class Position(msgspec.Struct, array_like=True, omit_defaults=True):
@@ -32,7 +46,7 @@ class Position(msgspec.Struct, array_like=True, omit_defaults=True):
     @classmethod
     def before(cls, time_ns: int) -> "Position":
         """The position before all lines of this time."""
-        return cls(stdout=(time_ns, 0), stderr=(time_ns, 0))
+        return cls(stdout=Mark(time_ns), stderr=Mark(time_ns))
 
     def mark(self, line: LogLine) -> Mark:
         """The mark of the line's stream."""
@@ -40,8 +54,9 @@ class Position(msgspec.Struct, array_like=True, omit_defaults=True):
 
     def advance(self, line: LogLine) -> Mark:
         """Move past the line, and return the new mark of its stream."""
-        time_ns, count = self.mark(line)
-        mark = line.time_ns, count + 1 if line.time_ns == time_ns else 1
+        time_ns, lines, set_back_ns = self.mark(line)
+        step_ns = line.time_ns - time_ns
+        mark = Mark(line.time_ns, 1 if step_ns else lines + 1, max(0, set_back_ns - step_ns))
         if line.stderr:
             self.stderr = mark
         else:

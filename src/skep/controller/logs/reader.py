@@ -1,8 +1,12 @@
-"""Reads one container's log into a bounded buffer, and continues at the same line after any interruption."""
+"""Reads one container's log into a bounded buffer, and continues at the same line after any interruption.
+
+When a log rotates, an engine's follow mode can repeat a file, or silently skip one if it lags. A read without follow
+sees all files at once and is exact. The reader therefore follows a log only while it is quiet, and polls a busy one.
+"""
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from copy import copy
 from dataclasses import dataclass
@@ -27,9 +31,13 @@ SPARE_ENTRIES = 100
 DISORDER_NS = 5 * SECOND_NS
 """A generous limit for how far stdout and stderr are out of order in a log."""
 
+BUSY_BYTES_PER_S = 256 * 1024
+"""About 1,000 lines a second."""
+
+POLL_S = 0.25
 RETRY_S = 1.0
 IDLE_S = 2.0
-"""Time for the last lines of a stopped container to arrive."""
+"""A log counts as quiet after this time."""
 
 EXITED = EXITED_STATES | {"shutdown", "orphaned", "exited", "dead"}
 """States of tasks and containers that write no more output."""
@@ -69,9 +77,10 @@ class LogReader:
         self._located = start is not None
         self._read_to, self._taken_to = copy(start or Position()), copy(start or Position())
         self._bytes, self._has_room = 0, asyncio.Event()
-        self._listed, self._at_end, self._error = True, False, ""
+        self._listed, self._at_end, self._has_warned = True, False, False
         self._following: asyncio.Timeout | None = None
-        self._active_s = 0.0
+        self._active_s = self._poll_until_s = 0.0
+        self._expected_lines = 0
         self.task = asyncio.create_task(self._run(), name=f"log of {replica.name}")
         self.task.add_done_callback(lambda _: self._leave_backlog())
 
@@ -113,13 +122,13 @@ class LogReader:
             try:
                 await self._read()
             except NotFoundError:
-                if not self._at_end and max(self._read_to.stdout, self._read_to.stderr)[1]:
+                if not self._at_end and max(self._read_to.stdout, self._read_to.stderr).lines:
                     self._context.warn(self._replica.name, REMOVED)
                 self._read_to.finished = True
             except SkepError as error:
-                if not self._error:
+                if not self._has_warned:
                     self._context.warn(self._replica.name, str(error))
-                self._error = str(error)
+                self._has_warned = True
                 if self._context.options.follow and self._listed and not isinstance(error, RejectedError):
                     self._leave_backlog()
                     await self._context.clock.sleep(RETRY_S)
@@ -127,34 +136,54 @@ class LogReader:
             return
 
     async def _read(self) -> None:
-        """Alternate between catching up and following. An engine may end a followed log before its last lines."""
+        """Alternate between catching up and waiting for more. Only the last read takes an unfinished line."""
+        clock = self._context.clock
         while True:
             has_exited = self._replica.state in EXITED
             is_last = has_exited or not self._listed or not self._context.options.follow
-            async with aclosing(self._resume(follow=False) if self._located else self._tail()) as log:
-                async for lines in log:
-                    await self._wait_for_room()
-                    self._store(lines, unfinished=is_last)
-            self._read_to.finished, self._error = has_exited, ""
+            size = await self._catch_up(unfinished=is_last)
+            self._read_to.finished, self._has_warned = has_exited, False
             if is_last:
                 return
+            if size > BUSY_BYTES_PER_S * POLL_S / 2:
+                self._poll_until_s = clock.monotonic_s() + IDLE_S
             self._leave_backlog()
-            if self._at_end:
-                await self._context.clock.sleep(RETRY_S)  # until the listing shows the exit
-            await self._follow()
+            if clock.monotonic_s() < self._poll_until_s:
+                await clock.sleep(POLL_S)
+                continue
+            self._at_end = await self._follow()
+            self._poll_until_s = clock.monotonic_s() + IDLE_S
 
-    async def _follow(self) -> None:
-        """Follow the log until it ends or the buffer is full. A follower that lags would miss rotated files."""
-        self._active_s, self._at_end = self._context.clock.monotonic_s(), False
+    async def _catch_up(self, *, unfinished: bool) -> int:
+        """Read up to the current end of the log, and return the size of the new lines."""
+        count = size = 0
+        async with aclosing(self._resume(follow=False) if self._located else self._tail()) as log:
+            async for lines in log:
+                await self._wait_for_room()
+                count, size = count + len(lines), size + sum(map(size_of, lines))
+                for line in lines:
+                    if unfinished or not line.unfinished:
+                        self._store(line)
+        self._expected_lines = min(count, SEARCH_TAILS[-1]) if self._poll_until_s else 0
+        return size
+
+    async def _follow(self) -> bool:
+        """Follow the log, and return True at its end. Return False if it gets busy or may be repeating itself."""
+        clock, recent_bytes = self._context.clock, 0.0
+        self._active_s, self._at_end = clock.monotonic_s(), False
         try:
             with suppress(TimeoutError):
                 async with asyncio.timeout(None) as self._following, aclosing(self._resume(follow=True)) as log:
                     async for lines in log:
-                        self._active_s = self._context.clock.monotonic_s()
-                        if self._bytes >= BUFFER_BYTES:
-                            return
-                        self._store(lines, unfinished=False)
-            self._at_end = True
+                        idle_s, self._active_s = clock.monotonic_s() - self._active_s, clock.monotonic_s()
+                        recent_bytes = max(0, recent_bytes - idle_s * BUSY_BYTES_PER_S) + sum(map(size_of, lines))
+                        if recent_bytes > BUSY_BYTES_PER_S / 2 or self._bytes >= BUFFER_BYTES:
+                            return False
+                        for line in lines:
+                            if line.unfinished or line.time_ns <= self._read_to.mark(line).time_ns:
+                                return False
+                            self._store(line)
+            return True
         finally:
             self._following = None
 
@@ -167,14 +196,12 @@ class LogReader:
             self._has_room.clear()
             await self._has_room.wait()
 
-    def _store(self, lines: Sequence[LogLine], *, unfinished: bool) -> None:
-        """Buffer the lines. Without `unfinished`, a line that may still grow is left for the next read."""
-        for line in lines:
-            if line.time_ns >= self._context.options.since_ns and (unfinished or not line.unfinished):
-                self._read_to.advance(line)
-                self.lines.append(line)
-                self._bytes += size_of(line)
-        self._context.wake()
+    def _store(self, line: LogLine) -> None:
+        self._read_to.advance(line)
+        if line.time_ns >= self._context.options.since_ns:
+            self.lines.append(line)
+            self._bytes += size_of(line)
+            self._context.wake()
 
     def _open(self, options: LogOptions) -> aclosing[AsyncGenerator[list[LogLine]]]:
         return aclosing(self._context.connections.read(self._replica, options))
@@ -214,20 +241,31 @@ class LogReader:
     async def _resume(self, *, follow: bool) -> AsyncGenerator[list[LogLine]]:
         """Yield the lines after the last one read. Requests longer tails until one starts before that line."""
         start = copy(self._read_to)
-        last_ns, count = max(start.stdout, start.stderr)
-        tails = [LogOptions(tail, follow=follow) for tail in SEARCH_TAILS if last_ns]
-        for options in (*tails, LogOptions(since_ns=max(0, last_ns - DISORDER_NS), follow=follow)):
+        last = max(start.stdout, start.stderr)
+        for options in self._searches(last.time_ns, follow):
             async with self._open(options) as log:
-                lines = await anext(log, [])
-                if lines and options.tail and lines[0].time_ns >= start.mark(lines[0])[0]:
+                lines = await anext(log, None)
+                if lines and options.tail and lines[0].time_ns >= start.mark(lines[0]).time_ns:
                     continue
-                if lines and count and lines[0].time_ns > last_ns:
+                if lines and last.lines and lines[0].time_ns > last.latest_ns:
+                    if follow:
+                        return  # the next read decides whether lines are missing
                     self._context.warn(self._replica.name, ROTATED)
                 is_new = _after(start)
                 while lines:
                     yield list(filter(is_new, lines))
-                    lines = await anext(log, [])
+                    lines = await anext(log, None)
                 return
+
+    def _searches(self, time_ns: int, follow: bool) -> list[LogOptions]:
+        """Requests for ever larger parts of the log. The last one is certain to reach back to the time."""
+        since_ns = max(0, time_ns - DISORDER_NS)
+        tails = []
+        if self._expected_lines > SEARCH_TAILS[0]:
+            # A time keeps the engine from decompressing its rotated files at each poll.
+            tails = [LogOptions(int(self._expected_lines * factor), since_ns, follow) for factor in (1.6, 4, 20)]
+        tails += [LogOptions(tail, follow=follow) for tail in SEARCH_TAILS if time_ns and tail > self._expected_lines]
+        return [*tails, LogOptions(None, since_ns, follow)]
 
 
 def _after(start: Position) -> Callable[[LogLine], bool]:
@@ -235,7 +273,14 @@ def _after(start: Position) -> Callable[[LogLine], bool]:
     skipped, passed = Position(), set[bool]()
 
     def is_new(line: LogLine) -> bool:
-        if line.stderr not in passed and skipped.advance(line) > start.mark(line):
+        if line.stderr in passed:
+            return True
+        mark = start.mark(line)
+        if line.time_ns == mark.time_ns and mark.lines:
+            if skipped.advance(line).lines == mark.lines:
+                passed.add(line.stderr)
+            return False
+        if line.time_ns > mark.latest_ns or line.time_ns == mark.time_ns:
             passed.add(line.stderr)
         return line.stderr in passed
 
