@@ -27,7 +27,6 @@ from skep.model.views import DrainEffectView
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, pending_replicas
 from skep.planner.drain_effects import drain_effects, harm
 from skep.ports import Clock, Engine, Store
-from skep.store.documents import encode
 
 log = structlog.get_logger()
 
@@ -216,7 +215,7 @@ class DrainQueue:
 
     async def _mark(self, cluster: str) -> None:
         """Store the cluster's mark. Raises StaleTermError if another controller has taken over."""
-        await self._store.put(MARK + cluster, encode(cluster), term=self._term)
+        await self._store.put(MARK + cluster, b"{}", term=self._term)
 
     def _steps(self, cluster: str) -> NodeDrain:
         return NodeDrain(self._clusters, cluster, self._clock, self._rng)
