@@ -88,6 +88,11 @@ def test_a_viewer_may_read_and_change_nothing(
     assert all(str(line["peer"]).startswith("127.0.0.1:") for line in refusals(told))
 
 
+def test_a_viewer_may_read_logs(server: TlsRunning) -> None:
+    viewer = server.authority.issue(Subject("eve", units=["skep:viewer"]))
+    assert server.ask(viewer, "GET", "/v1/workloads/web/logs").status == 200
+
+
 def test_only_users_who_may_change_a_spec_read_all_of_it(server: TlsRunning) -> None:
     viewer, ann = server.authority.issue(Subject("eve", units=["skep:viewer"])), server.authority.issue(Subject("ann"))
     for path in ("/v1/workloads/web", "/v1/groups/workers"):

@@ -10,6 +10,7 @@ import pytest
 from skep.api.server import HEAD_BYTES_MAX
 from skep.controller.logs import connections, reader, stream
 from skep.controller.logs.cursor import decode_cursor
+from skep.model.engine import Node, Task
 from skep.model.errors import InvalidError, RejectedError, UnavailableError
 from skep.model.logs import SECOND_NS, LogOptions, LogWarning
 from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
@@ -231,6 +232,35 @@ async def test_a_hanging_node_costs_one_timeout_and_is_named(cluster: LogCluster
         (names, "node node-b did not respond in time")
     ]
     assert viewer.ended
+
+
+@scenario
+async def test_a_silent_container_on_classic_swarm_is_not_missing(cluster: LogCluster) -> None:
+    cluster.classic, container = True, cluster.add("web.1")
+    viewer = await view(cluster, follow=True)
+    await viewer.read(quiet_s=2 * connections.RESPONSE_TIMEOUT_S)
+    container.write("at last")
+    assert (await viewer.read(), viewer.warnings) == (["at last"], [])
+
+
+@scenario
+async def test_a_removed_canary_is_the_last_failure_until_a_release(cluster: LogCluster) -> None:
+    async def last_failure() -> list[tuple[str, str]]:
+        batch = await (await server.open("web", LogOptions(tail=1), failed=True)).read(5)
+        assert batch
+        return [(source.replica, line.text) for source, line in batch.lines]
+
+    server, old, canary = cluster.server(), cluster.add("web.1"), cluster.add("canary")
+    write_numbers(canary, range(30))
+    id = canary.replica.id
+    task = Task(id, "s", "n", 1, "failed", "shutdown", "", "exit 1", id, 0, created_s=canary.replica.created_s)
+    node = Node("n", 1, "node-a", "", "worker", "active", "ready", "", "", False, "", {}, {})
+    await server.keep_canary("web", "prod", task, node)
+    del cluster.containers[id]
+    assert await last_failure() == [("web.canary", "29")]
+    old.exit()
+    cluster.add("web.1")
+    assert await last_failure() == []
 
 
 @scenario

@@ -76,7 +76,7 @@ class LogCluster(LogCalls):
 
     def __init__(self, clock: Clock | None = None, through_manager: bool = False) -> None:
         self.containers: dict[str, LoggingContainer] = {}
-        self.open, self.deleted = 0, False
+        self.open, self.deleted, self.classic = 0, False, False
         self.listing_error: SkepError | None = None
         self._clock, self._through_manager, self._created = clock or SystemClock(), through_manager, 0
         self._http = cast("Connection", self)
@@ -104,12 +104,17 @@ class LogCluster(LogCalls):
             raise NotFoundError(f"workload/web has no replica {name}")
         return found
 
+    async def is_classic(self) -> bool:
+        return self.classic
+
     @asynccontextmanager
     async def stream(self, request: Request, silence_s: float | None) -> AsyncIterator[AsyncIterator[bytes]]:
         kind, id, _ = request.path.split("/")
         assert (kind == "tasks") == self._through_manager
         if id not in self.containers:
             raise NotFoundError(f"No such container: {id}")
+        while self.classic and ("follow", "1") in request.query and not self.containers[id].entries:  # noqa: ASYNC110
+            await asyncio.sleep(POLL_S)
         self.open += 1
         try:
             yield self.containers[id].chunks(dict(request.query), self._through_manager)

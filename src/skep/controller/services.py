@@ -213,14 +213,14 @@ class ServiceBackend:
         surroundings: Readiness,
         mark_of_login: MarkOfLogin = no_logins,
         owner_probes: OwnerProbes | None = None,
-        keep_canary_log: service_canary.KeepLog | None = None,
+        keep_log: service_canary.KeepLog | None = None,
     ) -> None:
         """`owner_probes` detects services that another running skep manages."""
         self._surroundings, self._mark_of_login, self._owner_probes = surroundings, mark_of_login, owner_probes
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
         self._timers = Timers()
-        self._keep_canary_log = keep_canary_log
+        self._keep_log = keep_log
 
     async def resolve(
         self,
@@ -278,9 +278,7 @@ class ServiceBackend:
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
         desired = self._desired(document, spec, self._fingerprint(rendered, refusal), refusal, hold or moves)
         desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
-        actuator = ServiceActuator(
-            workload, self._clusters, self._clock, self._rng, self._timers, self._keep_canary_log
-        )
+        actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers, self._keep_log)
         poll_s = MOVES_POLL_S if moves or missing else None
         refusal = refusal or nowhere
         return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
@@ -404,11 +402,11 @@ class ServiceActuator:
         clock: Clock,
         rng: random.Random,
         timers: Timers | None = None,
-        keep_canary_log: service_canary.KeepLog | None = None,
+        keep_log: service_canary.KeepLog | None = None,
     ) -> None:
         """`timers` is shared between reconciles."""
         self._timers = timers or Timers()
-        self._keep_canary_log = keep_canary_log
+        self._keep_log = keep_log
         self.workload = self._workload = workload
         self._clusters = clusters
         self._clock, self._rng = clock, rng
@@ -673,10 +671,10 @@ class ServiceActuator:
         return ""
 
     async def _read_canary_log(self, failed: Sequence[Task]) -> None:
-        if self._keep_canary_log and failed:
+        if self._keep_log and failed:
             workload, engine = self._ready()
             node = next((node for node in await engine.nodes() if node.id == failed[0].node_id), None)
-            await self._keep_canary_log(workload.spec.name, workload.cluster, failed[0], node)
+            await self._keep_log(workload.spec.name, workload.cluster, failed[0], node)
 
     async def discard_canary(self) -> None:
         """Remove the canary of a workload that is held, deleted or freed. It may be newer than the last observation."""

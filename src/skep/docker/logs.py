@@ -38,6 +38,8 @@ class LogCalls:
             query.append(("since", "{}.{:09d}".format(*divmod(options.since_ns, SECOND_NS))))
         path = f"{'tasks' if task else 'containers'}/{quote(id)}/logs"
         request, decoder = Request("read logs", "GET", path, query, meaning=_error_kind), LogDecoder()
+        if await self._http.is_classic():
+            yield []  # a classic Swarm manager holds its response back until the container writes a line
         try:
             async with self._http.stream(request, silence_s=None) as chunks:
                 yield []
