@@ -1,9 +1,13 @@
 """Serves a connection after its upgrade to a WebSocket. Imported on first use, because `websockets` loads slowly."""
 
 import asyncio
+import socket
 from typing import Any
 
 from uvicorn.protocols.websockets.websockets_sansio_impl import WebSocketsSansIOProtocol
+
+SEND_BYTES = 64 * 1024
+"""The send buffer of a Unix socket. With the large one for lists, output would scroll on long after Ctrl-C."""
 
 
 class WebSocketProtocol(WebSocketsSansIOProtocol):
@@ -17,6 +21,12 @@ class WebSocketProtocol(WebSocketsSansIOProtocol):
         self._upgraded_from = upgraded_from  # the TLS listener tracks its connections by weak references to these
         self._closed: asyncio.Future[str] = self.loop.create_future()
         self.app_state = {**self.app_state, "closed": self._closed}
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        connection = transport.get_extra_info("socket")
+        if connection.family == socket.AF_UNIX:
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BYTES)
 
     async def send(self, message: Any) -> None:
         """Count an HTTP error response as a finished handshake. uvicorn would log it as a bug."""

@@ -59,6 +59,9 @@ def exec_command(
     """
     if tty and no_tty:
         raise Failure("--tty and --no-tty cannot be combined")
+    name = name.removeprefix("workload/")
+    if not name or "/" in name:
+        raise Failure(f"{name!r} is not a workload or a replica, such as web or web.3")
     _open_standard_streams()
     has_keyboard = os.isatty(STDIN)
     tty = tty or (not no_tty and has_keyboard and os.isatty(STDOUT))
@@ -78,6 +81,8 @@ def exec_command(
 
 def _variables(words: Sequence[str]) -> list[str]:
     """As in docker, a name without a value takes this process's value, and is skipped if there is none."""
+    if any(word.startswith("=") for word in words):
+        raise Failure("--env needs a variable name, as in NAME=VALUE")
     return [
         word if "=" in word else f"{word}={os.environ[word]}" for word in words if "=" in word or word in os.environ
     ]
