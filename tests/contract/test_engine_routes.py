@@ -14,7 +14,7 @@ from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.docker.routes import Access
 from skep.model.engine import TlsFiles
 from skep.model.errors import UnavailableError
-from tests.contract import engine_containers, engine_local
+from tests.contract import engine_containers, engine_exec, engine_local
 from tests.contract.engine_bed import Bed, Check
 from tests.docker.docker_settings import write_context
 from tests.engines.certificates import Authority
@@ -41,6 +41,7 @@ CHECKS: list[Check] = [
     engine_containers.a_container_lives_from_create_to_remove,
     engine_containers.what_is_missing_is_named,
     engine_local.events_begin_with_a_sign_and_tell_what_happens_after_it,
+    engine_exec.a_command_keeps_writing_after_its_input_ends,
     an_image_goes_out_and_in,
     many_calls_go_side_by_side,
 ]
@@ -50,7 +51,7 @@ async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> No
     while data := await reader.read(65536):
         writer.write(data)
         await writer.drain()
-    writer.close()
+    writer.write_eof()
 
 
 @asynccontextmanager
@@ -60,6 +61,8 @@ async def plain(path: str) -> AsyncIterator[int]:
     async def forward(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         engine_reader, engine_writer = await asyncio.open_unix_connection(path)
         await asyncio.gather(pump(reader, engine_writer), pump(engine_reader, writer), return_exceptions=True)
+        engine_writer.close()
+        writer.close()
 
     server = await asyncio.start_server(forward, "127.0.0.1", 0)
     try:

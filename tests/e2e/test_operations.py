@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.e2e import exec_checks
 from tests.e2e.log_follower import applied, spec
 from tests.e2e.machine import docker
 from tests.e2e.specs import QUICKSTART_CENSUS, quickstart
@@ -42,6 +43,13 @@ def test_logs_merge_the_output_of_all_nodes(swarm: World) -> None:
 
 
 # --- drain, activate
+
+
+def test_exec_reaches_a_replica_on_a_worker(swarm: World) -> None:
+    workers = {node["Hostname"] for node in swarm.nodes() if not node["ManagerStatus"]}
+    name = next(m["slot"] for m in swarm.skep.read("workload", "describe", "web")["members"] if m["node"] in workers)
+    exec_checks.pipes_carry_binary_data(swarm.skep, name, 5_000_000)
+    exec_checks.full_screen_programs_work(swarm.skep, name)
 
 
 def nodes_of(swarm: World, workload: str) -> list[str]:

@@ -6,11 +6,13 @@ from typing import TypeVar
 
 from skep.model.engine import EngineEvent, EngineInfo, JoinTokens, Node, Service, SwarmLabels, Task
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
+from skep.model.exec import ExecRequest
 from skep.model.json import JsonObject
 from skep.model.state import Role
 from tests.fakes.engine_calls import SCHEME, Filters, Net
 from tests.fakes.engine_local import LocalCalls
 from tests.fakes.host import Host
+from tests.fakes.process import EchoProcess
 from tests.fakes.swarm import NO_MANAGER, SimSwarm
 
 T = TypeVar("T")
@@ -30,6 +32,9 @@ class FakeEngines:
 
 class FakeEngine(LocalCalls):
     """A client of one simulated engine."""
+
+    def exec(self, container: str, request: ExecRequest) -> EchoProcess:
+        return EchoProcess(request)
 
     async def _read_swarm(self) -> SimSwarm:
         host = await self._reach()

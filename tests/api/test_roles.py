@@ -1,0 +1,39 @@
+"""Every route has a deliberate role, and the TLS listener enforces it."""
+
+import re
+from pathlib import Path
+
+import pytest
+from starlette.routing import WebSocketRoute
+
+from skep.api.access import VIEWER_ROUTES, WEBSOCKET, Role, TlsPeer
+from skep.api.routes import create_api
+from tests.api.front_double import FrontDouble
+from tests.api.tls_certificates import Subject
+from tests.api.tls_running import tls_running
+
+APP = create_api(FrontDouble())
+HTTP_ROUTES = {f"{method.upper()} {path}" for path, methods in APP.openapi()["paths"].items() for method in methods}
+HTTP_ROUTES |= {"GET /v1/openapi.json"}
+WEBSOCKETS = {f"{WEBSOCKET} {route.path}" for route in APP.routes if isinstance(route, WebSocketRoute)}
+
+
+def test_viewers_get_every_get_route_except_exec() -> None:
+    """If a new route only reads, add it to VIEWER_ROUTES. Otherwise, list it here."""
+    gets = {route for route in HTTP_ROUTES if route.startswith("GET ")} | WEBSOCKETS
+    assert gets - set(VIEWER_ROUTES) == {"GET /v1/workloads/{name}/exec", "WEBSOCKET /v1/workloads/{name}/exec"}
+    assert set(VIEWER_ROUTES) <= gets
+
+
+def test_every_route_enforces_its_role(tmp_path: Path) -> None:
+    """The unknown query parameter stops an allowed request before it changes anything or starts a stream."""
+    with tls_running(FrontDouble(), tmp_path) as server:
+        for role, expected in ((Role.ADMIN, HTTP_ROUTES), (Role.VIEWER, set(VIEWER_ROUTES)), (Role.NONE, set())):
+            pair = server.authority.issue(Subject(role, units=[f"skep:{role}"]))
+            requests = {route: re.sub(r"{.*?}", "web", f"{route}?unknown=1").split() for route in HTTP_ROUTES}
+            assert {route for route, words in requests.items() if server.ask(pair, *words).status != 403} == expected
+
+
+@pytest.mark.parametrize("route", ["GET /v1/new", "GET /v1/workloads/web/new", "WEBSOCKET /v1/status", "PUT /status"])
+def test_an_unlisted_route_requires_an_admin(route: str) -> None:
+    assert "requires skep:admin" in TlsPeer("eve", Role.VIEWER).denial_reason(*route.split())
