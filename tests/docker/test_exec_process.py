@@ -21,8 +21,10 @@ REQUEST = ExecRequest(("true",))
 
 
 @asynccontextmanager
-async def engine_that_sends(path: Path, stream: bytes, state: bytes = EXITED) -> AsyncIterator[DockerEngine]:
-    """An engine with one call per lane. It sends `stream` byte by byte, and disconnects after the end of the input."""
+async def engine_that_sends(
+    path: Path, stream: bytes, state: bytes = EXITED, sent: asyncio.Event | None = None
+) -> AsyncIterator[DockerEngine]:
+    """An engine with one call per lane. It starts `stream` byte by byte, and disconnects after the input ends."""
     bodies = {"/version": VERSION, "/exec ": b'{"Id":"e"}', "/e/json": state, "/c/json": b'{"State":{"Running":true}}'}
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -30,9 +32,13 @@ async def engine_that_sends(path: Path, stream: bytes, state: bytes = EXITED) ->
             while "/e/start" not in (head := (await reader.readuntil(b"\r\n\r\n")).decode()):
                 await reader.readexactly(sum(map(int, re.findall(r"Content-Length: (\d+)", head))))
                 await say(writer, next((body for part, body in bodies.items() if part in head), b"[]"))
-            for byte in stream:
+            for byte in stream[:200]:
                 writer.write(bytes([byte]))
                 await asyncio.sleep(0)
+            writer.write(stream[200:])
+            await writer.drain()
+            if sent:
+                sent.set()
             await reader.read()
 
     with closing(await asyncio.start_unix_server(serve, path / "s")):
@@ -73,3 +79,13 @@ async def test_open_commands_do_not_block_other_calls(tmp_path: Path) -> None:
             await stack.enter_async_context(engine.exec("c", REQUEST))
         await engine.start_container("c")
         assert await engine.containers({}) == []
+
+
+async def test_the_last_output_is_fetched_although_the_reader_pauses(tmp_path: Path) -> None:
+    sent, output = asyncio.Event(), bytes(2_000_000)
+    async with (
+        engine_that_sends(tmp_path, UPGRADED + frame(1, output), sent=sent) as engine,
+        engine.exec("c", REQUEST) as process,
+    ):
+        await asyncio.wait_for(sent.wait(), 180)
+        assert await communicate(process) == (output, b"", ExecResult(0))

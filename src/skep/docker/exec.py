@@ -3,7 +3,7 @@
 import asyncio
 import struct
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from urllib.parse import quote
 
 import msgspec
@@ -21,6 +21,10 @@ CTRL_D = b"\x04"
 
 STOP_CHECKS, STOP_CHECK_S = 10, 0.2
 """When a container stops, the engine reports the end of its commands slightly earlier than its own."""
+
+EXIT_CHECK_S = 0.4
+LAST_OUTPUT_BYTES = 4 * 1024 * 1024
+"""More than the engine buffers for one command, which is about 1 MB."""
 
 _NOT_FOUND_TEXTS = ("executable file not found", ": stat ")
 _STOPPED = ExecResult(KILLED, "the container stopped")
@@ -62,13 +66,16 @@ async def run_exec(http: Connection, container: str, request: ExecRequest) -> As
     )
     path = f"exec/{quote(created.id, safe='')}"
     stream = await http.upgrade(what, f"{path}/start", terminal)
+    process = DockerProcess(http, stream, container, path, tty=request.tty)
+    saving = asyncio.create_task(process.save_last_output())
     try:
-        process = DockerProcess(http, stream, container, path, tty=request.tty)
         if has_size:
             await process.resize(request.rows, request.columns)  # engines before 23.0 ignore ConsoleSize
         yield process
     finally:
-        stream.close()
+        with closing(stream):
+            saving.cancel()
+            await asyncio.wait([saving])
 
 
 class DockerProcess:
@@ -116,6 +123,30 @@ class DockerProcess:
         is_missing = any(part in text for part in _NOT_FOUND_TEXTS) and "permission denied" not in text
         detail = text.rpartition("container process: ")[2]
         return ExecResult(NOT_FOUND if is_missing else CANNOT_RUN, "the command could not start", detail)
+
+    async def save_last_output(self) -> None:
+        """While the reader lags behind, watch for the command's exit, and then buffer the rest of its output.
+
+        Two seconds after the exit, the engine silently discards any output that is still in the command's pipe.
+        """
+        while True:
+            await asyncio.sleep(EXIT_CHECK_S)
+            if self._stream.is_receiving:
+                continue
+            async with asyncio.TaskGroup() as tasks:
+                running = tasks.create_task(self._is_running())
+                await asyncio.wait([running], timeout=EXIT_CHECK_S)
+                if not (running.done() and running.result()):  # without a prompt response, assume an exit
+                    await self._stream.fill(LAST_OUTPUT_BYTES)
+            if not running.result():
+                return
+
+    async def _is_running(self) -> bool:
+        """True if the engine does not say otherwise."""
+        with suppress(SkepError):
+            state = await self._inspect()
+            return state is not None and (state.running or state.exit_code is None)
+        return True
 
     async def write(self, data: bytes) -> None:
         self._last_input = data[-1:] or self._last_input

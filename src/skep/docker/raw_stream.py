@@ -39,7 +39,10 @@ class RawStream:
     def __init__(self, connection: socket.socket, tunnel: Tunnel | None = None) -> None:
         self._socket, self._tunnel = connection, tunnel
         self._loop = asyncio.get_running_loop()
-        self._buffer = b""
+        self._buffer = bytearray()
+        self._receiving = asyncio.Lock()
+        self._ended = False
+        self._error: OSError | None = None
 
     async def upgrade(self, host: str, target: str, body: bytes) -> tuple[int, bytes]:
         """POST the JSON body, and return the status and an error's body. Old engines accept with 200, not 101."""
@@ -53,7 +56,8 @@ class RawStream:
             if len(received) > RESPONSE_BYTES_MAX or not (data := await self.read()):
                 raise ConnectionError("the engine sent no HTTP response")
             received += data
-        head, end, self._buffer = received.partition(b"\r\n\r\n")
+        head, end, rest = received.partition(b"\r\n\r\n")
+        self._buffer[:0] = rest
         response = _Response()
         parser = httptools.HttpResponseParser(response)
         with suppress(httptools.HttpParserUpgrade, httptools.HttpParserError):
@@ -66,10 +70,33 @@ class RawStream:
 
     async def read(self, size: int = CHUNK) -> bytes:
         """Up to `size` bytes; empty at the end. Raises OSError if the connection or its tunnel breaks."""
-        if not self._buffer:
-            self._buffer = await self._receive()
-        data, self._buffer = self._buffer[:size], self._buffer[size:]
+        await self.fill(1)
+        if self._error is not None and not self._buffer:
+            raise self._error
+        data = bytes(self._buffer[: min(size, CHUNK)])
+        del self._buffer[: len(data)]
         return data
+
+    @property
+    def is_receiving(self) -> bool:
+        """Whether a reader is waiting for the engine."""
+        return self._receiving.locked()
+
+    async def fill(self, size: int) -> None:
+        """Receive until `size` bytes are buffered or the stream ends. This may run concurrently with `read`."""
+        while self._lacks(size):
+            async with self._receiving:
+                if not self._lacks(size):
+                    return
+                try:
+                    data = await self._receive()
+                except OSError as error:
+                    data, self._error = b"", error
+                self._buffer += data
+                self._ended = not data
+
+    def _lacks(self, size: int) -> bool:
+        return len(self._buffer) < size and not self._ended
 
     async def _receive(self) -> bytes:
         await asyncio.sleep(0)  # sock_recv does not yield to other tasks while data keeps arriving
