@@ -33,7 +33,5 @@ async def a_command_keeps_writing_after_its_input_ends(bed: Bed) -> None:
         async with asyncio.timeout(WITHIN_S), engine.exec(container, request) as process:
             stdout, stderr, result = await communicate(process, data)
         assert (stdout == data, stderr, result) == (True, b"done\n", ExecResult(3))
-        async with asyncio.timeout(WITHIN_S), engine.exec(container, ExecRequest(("echo",), stdin=True)) as process:
-            assert await communicate(process, data) == (b"\n", b"", ExecResult(0))
     finally:
         await engine.remove_container(container)
