@@ -128,6 +128,12 @@ async def test_over_tls(tls: Tls) -> None:
     await promises_are_kept(tls.endpoint, Access({tls.endpoint: tls.files}))
 
 
+async def test_default_tls_files_apply_to_the_endpoint_of_a_node(tls: Tls) -> None:
+    engine = DockerEngine(tls.endpoint, access=Access(default_tls=tls.files))
+    assert (await engine.info()).swarm_state == "inactive"
+    await engine.close()
+
+
 async def test_by_a_context_with_tls_files(tls: Tls, tmp_path: Path) -> None:
     write_context(tmp_path, "box", tls.endpoint, tls.files)
     engine = DockerEngine("context://box", access=Access(docker_config=tmp_path))
