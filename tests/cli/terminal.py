@@ -92,10 +92,12 @@ class Terminal:
         """Process the next output. Returns False if there is none."""
         if not select.select([self.master], [], [], timeout_s)[0]:
             return False
-        data = os.read(self.master, 1 << 16)
+        self.feed(os.read(self.master, 1 << 16))
+        return True
+
+    def feed(self, data: bytes) -> None:
         self.output += data
         self._stream.feed(data)
-        return True
 
     def until(self, condition: Callable[[], object]) -> None:
         """Wait until the condition holds between two frames."""

@@ -88,7 +88,7 @@ class Matrix(Grid):
         by_node = defaultdict(list)
         for replica in replicas:
             by_node[replica["node"]].append(replica)
-        columns = [glyphs(by_node[id], self._column) for id in self.search.nodes]
+        columns = [glyphs(by_node[id], self._column) or [[(GREY, "·")]] for id in self.search.nodes]
         lines = self._row(self._label(service, selected), columns)
         return self._heading(row) + lines + self._unplaced(replicas, self.width)
 
@@ -100,7 +100,7 @@ class Matrix(Grid):
         ]
         if brief:
             return self._row([], names)
-        units = "reserved, used" if self._column >= FIGURES_WIDTH else "% reserved·used"
+        units = "reserved, used" if self._column >= FIGURES_WIDTH else "% reserved|used"
         labels = [[(GREY, text.rjust(self.label_width))] for text in ("", units, *(one.label for one in RESOURCES))]
         columns = [
             [*name, [node_status(self._overview, node)], *(_figures(one, node, self._column) for one in RESOURCES)]
@@ -136,12 +136,10 @@ class Fleet(Grid):
             self.node_rows += [ids[start : start + across] for start in range(0, len(ids), across)]
 
     def _notable(self) -> dict[str, int]:
-        """The rank of each node with a problem of its own (0) or of a replica (1)."""
-        ranks = {one["node"]: 1 for one in self._overview.unhealthy.values()}
-        ranks |= {id: 0 for kind, id in self._overview.attention if kind == "node"}
-        return ranks | {
-            one["id"]: 0 for one in self._nodes if one["state"] != "ready" or one["availability"] not in {"active", ""}
-        }
+        """The rank of each node to watch: not ready, with an unhealthy replica, or with another problem."""
+        ranks = {id: 2 for kind, id in self._overview.attention if kind == "node"}
+        ranks |= {one["node"]: 1 for one in self._overview.unhealthy.values()}
+        return ranks | {one["id"]: 0 for one in self._nodes if one["state"] != "ready"}
 
     def draw_service(self, row: int, selected: str) -> list[Line]:
         service = self._services[row]
@@ -177,7 +175,7 @@ def _figures(resource: Resource, node: Item, width: int) -> Line:
     style, used = resource.used(node)
     if width < FIGURES_WIDTH:
         reserved_style, reserved = resource.reserved(node, percent=True)
-        return [(reserved_style, reserved.rstrip("%")), (GREY, "·"), (style, used.rstrip("%"))]
+        return [(reserved_style, reserved.rstrip("%")), (GREY, "|"), (style, used.rstrip("%"))]
     reserved_style, reserved = resource.reserved(node)
     line = [(reserved_style or GREY, f"{reserved:<8} "), (style, f"{used:>3}")]
     room = min(10, width - FIGURES_WIDTH - 2)

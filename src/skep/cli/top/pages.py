@@ -77,7 +77,7 @@ class Page(ABC):
 class OverviewPage(Page):
     """Problems, services and nodes, and recent events if there is room. If `complete`, nothing is abbreviated."""
 
-    hints = ("j/k move", "→ nodes", "Enter describe", "l logs", "s shell", "/ find", "e events")
+    hints = ("j/k move", "←/→ nodes", "Enter describe", "l logs", "s shell", "/ find", "e events")
 
     def __init__(self, complete: bool = False) -> None:
         self._problems, self._services, self._nodes = Pane("problem"), Pane("workload"), Pane("node")
@@ -136,9 +136,8 @@ class OverviewPage(Page):
         else:
             self._nodes.fill(grid.node_rows, partial(grid.draw_nodes, brief=height < 10))
         self._keep_focus()
-        for pane in (self._problems, self._nodes):
-            if pane is not self.focus:
-                pane.rewind()  # their first rows are the most urgent
+        if self.focus is not self._problems:
+            self._problems.rewind()  # the first problems are the most urgent
 
     def _highlight(self, overview: Overview) -> str:
         if self.focus is self._problems and (problem := overview.problems.get(self.focus.selected)):
@@ -160,7 +159,7 @@ class OverviewPage(Page):
 class DetailPage(Page):
     """A workload, node, group or cluster: its problems in full, its description and its replicas."""
 
-    hints = ("Esc back", "j/k move", "Tab replicas", "l logs", "s shell", "/ find")
+    hints: tuple[str, ...] = ("Esc back", "j/k move", "Tab replicas", "l logs", "s shell", "/ find")
     subject: Subject
 
     def __init__(self, subject: Subject, name: str) -> None:
@@ -323,7 +322,7 @@ MEANINGS = {
 }
 FIGURES = {
     "1.5/4 22%": "1.5 of 4 cores are reserved, and containers use 22%",
-    "38·22": "38% are reserved and 22% used; - means not measured",
+    "38|22": "38% are reserved and 22% used; - means not measured",
 }
 
 

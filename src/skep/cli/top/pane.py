@@ -85,10 +85,12 @@ class Pane:
             self._offset = max(0, self._size(self._row) - self._height)
 
     def sideways(self, direction: int) -> bool:
-        """Move right (1) or left (-1). Returns False at the end of the row."""
+        """Move right (1) or left (-1). Moving right continues in the next row. Returns False at the end."""
         length = len(self.rows[self._row]) if self.rows else 0
         column = min(self._column, length - 1) + direction
-        if not 0 <= column < length:
+        if column == length and self._row + 1 < len(self.rows):
+            self._row, self._offset, column = self._row + 1, 0, 0
+        elif not 0 <= column < length:
             return False
         self._column, self._moved = column, True
         return True

@@ -26,6 +26,7 @@ from skep.cli.top.text import (
 
 WIDE = 130
 """From this width on, the parts of a problem stand in columns."""
+CAUSE_WIDTH_MAX = 90
 HEADING_WIDTH = max(map(len, HEADINGS.values()))
 SINCE_WIDTH = len("for 119 min")
 
@@ -116,6 +117,8 @@ class ProblemList:
             )
         steps_width = width * 3 // 10
         cause_width = width - self._name_width - SINCE_WIDTH - steps_width - 6
+        spare = max(0, cause_width - CAUSE_WIDTH_MAX)
+        cause_width, steps_width = cause_width - spare, steps_width + spare
         columns = [
             (wrap(name, self._name_width), self._name_width),
             (wrap([cause], cause_width) + self._notes(problem, cause_width), cause_width),

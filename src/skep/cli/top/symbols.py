@@ -7,7 +7,7 @@ from itertools import groupby
 from operator import itemgetter
 
 from skep.cli.top.state import Item, Overview, Subject
-from skep.cli.top.text import AMBER, BLUE, BOLD, GREEN, GREY, RED, Line, Span, amount, counted, flow
+from skep.cli.top.text import AMBER, BLUE, BOLD, GREEN, GREY, RED, Line, Span, amount, counted, flow, join
 
 GLYPHS = {
     "dead": (RED, "✖"),
@@ -21,6 +21,8 @@ GLYPHS = {
     "completed": (GREY, "✓"),
 }
 """The states of replicas, worst first."""
+PACKED = {"■": "▪", "□": "▫"}
+"""Without spaces between them, large squares would merge into a bar."""
 SIGNS = {"needs-you": (RED, "▲"), "under-way": (BLUE, "◷"), "on-purpose": (GREY, "‖")}
 HEADINGS = {"needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose"}
 
@@ -36,15 +38,21 @@ def glyph(state: str) -> Span:
 
 def glyphs(replicas: Sequence[Item], width: int, highlight: str = "") -> list[Line]:
     """One glyph for each replica. Replicas of the service `highlight` are inverted."""
-    spans = []
+    spans, width = [], max(1, width)
     for replica in sorted(replicas, key=itemgetter("id")):
         style, shape = glyph(replica["state"])
         spans.append((f"{style} reverse" if replica["service"] == highlight else style, shape))
     if len(spans) > width * GLYPH_LINES_MAX:
         return flow(([(style, f"{shape}×{count}")] for (style, shape), count in Counter(spans).items()), width, " ")
+    across = (width + 1) // 2
+    if len(spans) <= 2 * across:
+        return [join(([span] for span in spans[start : start + across]), " ") for start in range(0, len(spans), across)]
     return [
-        [(style, shape * len(list(run))) for (style, shape), run in groupby(spans[start : start + width])]
-        for start in range(0, len(spans), max(1, width))
+        [
+            (style, PACKED.get(shape, shape) * len(list(run)))
+            for (style, shape), run in groupby(spans[start : start + width])
+        ]
+        for start in range(0, len(spans), width)
     ]
 
 

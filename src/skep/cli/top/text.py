@@ -17,7 +17,7 @@ Line = list[Span]
 GREY, GREEN, RED, BLUE, AMBER = "#808080", "#5f875f", "#d75f5f", "#0087d7", "#af8700"
 BOLD, SELECTED = "bold", "bold reverse"
 
-_ASCII = str.maketrans("■□◧◌⊘✖✓▲◷‖●━─→←↑↓…×·", "#o+._Xv!~=*=-><^v~x|")
+_ASCII = str.maketrans("▪▫■□◧◌⊘✖✓▲◷‖●━─→←↑↓…×·", "#o#o+._Xv!~=*=-><^v~x ")
 
 
 def to_ascii(text: str) -> str:
