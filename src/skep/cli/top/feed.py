@@ -4,8 +4,8 @@ import json
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from skep.cli import resources, status
@@ -21,16 +21,13 @@ DESCRIBE_S = 5.0
 EVENTS_KEPT = 1000
 
 
-def parse(data: bytes) -> Any:
-    """Parse JSON. The hook lets the main thread run while a large snapshot is parsed."""
-    return json.loads(data, object_hook=lambda item: item)
-
-
 class Feed:
     """Follows the overview and the events until the process ends. Calls `notify` after each change."""
 
     def __init__(self, client: Client, notify: Callable[[], None]) -> None:
         self._client, self._notify = client, notify
+        self._unpaused = threading.Event()
+        self._unpaused.set()
         self._overview = Overview()
         self._clock_offset_s = 0.0
         self._events: deque[Item] = deque(maxlen=EVENTS_KEPT)
@@ -63,6 +60,15 @@ class Feed:
             self._described = subject, width
             self._page_changed.set()
 
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Give the block all the CPU time. A large snapshot takes longer to parse than a key may wait."""
+        self._unpaused.clear()
+        try:
+            yield
+        finally:
+            self._unpaused.set()
+
     def _repeat(self, work: Callable[[], None]) -> None:
         try:
             while True:
@@ -75,7 +81,7 @@ class Feed:
     def _follow_overview(self) -> None:
         """Each connection starts with a snapshot, which also proves that the server is back."""
         try:
-            for _, message in EventStream(self._client, "/v1/overview/stream", SILENCE_S, parse):
+            for _, message in EventStream(self._client, "/v1/overview/stream", SILENCE_S, self._parse):
                 self._clock_offset_s = message["atSeconds"] - time.time()
                 self._overview, self._outage = self._overview.updated(message), ""
                 self._started.set()
@@ -89,6 +95,14 @@ class Feed:
             self._outage = plain(str(error))
         self._notify()
         time.sleep(RECONNECT_S)
+
+    def _parse(self, data: bytes) -> Any:
+        def after_pause(item: Item) -> Item:
+            if not self._unpaused.is_set():
+                self._unpaused.wait()
+            return item
+
+        return json.loads(data, object_hook=after_pause)
 
     def _follow_events(self) -> None:
         since = self._events[-1]["seq"] if self._events else 0

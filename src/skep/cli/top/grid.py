@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from itertools import groupby
+from operator import itemgetter
 
 from skep.cli.output import cells
 from skep.cli.top.pane import Row
@@ -25,8 +26,8 @@ class Grid:
         self._services = [overview.services[id] for id in search.services]
         self._nodes = [overview.nodes[id] for id in search.nodes]
         self.service_rows: list[Row] = list(zip(search.services))
-        self._count_width = (
-            2 * len(str(max([max(one["desired"], one["ready"]) for one in self._services], default=0))) + 1
+        self._count_width = 1 + sum(
+            len(str(max(map(itemgetter(count), self._services), default=0))) for count in ("ready", "desired")
         )
         self._name_width = min(width // 3, max(10, max(map(len, search.services), default=0)))
         self._tag_width = 0
@@ -125,6 +126,7 @@ class Fleet(Grid):
         longest = max((cells(one["name"]) for one in self._nodes), default=0)
         across = max(1, (self.tiles_width + 2) // (max(TILE_MIN, longest + len(" joining")) + 2))
         self._tile_width = (self.tiles_width + 2) // across - 2
+        self._tiles: dict[tuple[str, bool, str], list[Line]] = {}
         notable = self._notable()
         self.node_rows: list[Row] = []
         self._titles: dict[int, Line] = {}
@@ -148,7 +150,13 @@ class Fleet(Grid):
 
     def draw_nodes(self, row: int, selected: str, highlight: str = "") -> list[Line]:
         """A row of tiles, in which the replicas of the service `highlight` stand out."""
-        tiles = [(self._tile(id, id == selected, highlight), self._tile_width) for id in self.node_rows[row]]
+        tiles = []
+        for id in self.node_rows[row]:
+            is_host = highlight in map(itemgetter("service"), self._overview.replicas_of(("node", id)))
+            key = (id, id == selected, highlight if is_host else "")
+            if key not in self._tiles:
+                self._tiles[key] = self._tile(*key)
+            tiles.append((self._tiles[key], self._tile_width))
         title = [self._titles[row]] if row in self._titles else []
         return [*title, *beside(tiles, gap=2), []]
 

@@ -122,11 +122,7 @@ class OverviewPage(Page):
         grid = self._grid
         if (grid.search.overview, grid.search.query, grid.width) != (state.overview, self.query, width):
             self._grid = grid = choose_grid(Search(state.overview, self.query), width)
-        problems = [
-            one
-            for one in state.overview.problems.values()
-            if is_shown(one, state.now_s) and grid.search.has_problem(one)
-        ]
+        problems = [one for one in grid.search.problems if is_shown(one, state.now_s)]
         self._problems.fill(
             [(one["id"],) for one in problems], ProblemList(state, problems, width, self._complete).draw
         )

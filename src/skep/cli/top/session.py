@@ -50,7 +50,8 @@ class Session:
         while True:
             state, (width, height) = self._feed.state(), terminal.size()
             badge = "?" if state.outage else urgent_count(state.overview)
-            terminal.draw(screen.frame(state, width, height), f"({badge}) skep top" if badge else "skep top")
+            with self._feed.paused():
+                terminal.draw(screen.frame(state, width, height), f"({badge}) skep top" if badge else "skep top")
             self._feed.describe(screen.page.subject, width)
             next_second_s = 1 - (state.age_s if state.outage else state.now_s) % 1
             for key in terminal.read_keys(next_second_s if screen.shows_time else None):

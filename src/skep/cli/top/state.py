@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
-from functools import cache, lru_cache
+from functools import cached_property, lru_cache
 from operator import itemgetter
 from typing import Any
 
@@ -51,6 +51,8 @@ class Overview:
         self.by_service: dict[str, Items] = {}
         self.by_node: dict[str, Items] = {}
         self.unhealthy: Items = {}
+        self.service_texts: dict[str, str] = {}
+        self.node_texts: dict[str, str] = {}
         self.attention: dict[Subject, str] = {}
         """Who acts next on the most urgent problem of each subject."""
 
@@ -65,6 +67,10 @@ class Overview:
             if message[name] or removed.get(name):
                 items = _merged(getattr(new, name), message[name], removed.get(name, ()))
                 setattr(new, name, {one["id"]: one for one in sorted(items.values(), key=order)})
+        if new.services is not self.services:
+            new.service_texts = _search_texts(new.services, "id", "image", "previousImage", "cluster")
+        if new.nodes is not self.nodes:
+            new.node_texts = _search_texts(new.nodes, "name", "group", "address", "cluster")
         new._update_replicas(message["replicas"], removed.get("replicas", ()))
         new._update_problems(message["problems"], removed.get("problems", ()), message["atSeconds"])
         return new
@@ -165,51 +171,52 @@ class Search:
 
     def __init__(self, overview: Overview, query: str) -> None:
         self.overview, self.query = overview, query
-        self.services, self.nodes = list(overview.services), list(overview.nodes)
-        self._words = frozenset(query.casefold().split())
-        if self._words:
-            self._services = self._missing_words(overview.services, "id", "image", "previousImage", "cluster")
-            self._nodes = self._missing_words(overview.nodes, "name", "group", "address", "cluster")
-            self.services = _matches(self._services, overview.by_service, "node", self._nodes)
-            self.nodes = _matches(self._nodes, overview.by_node, "service", self._services)
+        self._words = query.casefold().split()
+        self._all = (1 << len(self._words)) - 1
+        self._services = self._missing_words(overview.service_texts)
+        self._nodes = self._missing_words(overview.node_texts)
+        self.services = _matches(self._services, overview.by_service, "node", self._nodes)
+        self.nodes = _matches(self._nodes, overview.by_node, "service", self._services)
 
-    def _missing_words(self, items: Items, *fields: str) -> dict[str, frozenset[str]]:
-        texts = itemgetter(*fields)
-        return {id: self._missing(" ".join(texts(item))) for id, item in items.items()}
+    def _missing_words(self, texts: dict[str, str]) -> dict[str, int]:
+        """For each ID, a mask with one bit for each word that its text lacks."""
+        masks = [0] * len(texts)
+        for word in self._words:
+            masks = [mask << 1 | (word not in text) for mask, text in zip(masks, texts.values(), strict=True)]
+        return dict(zip(texts, masks, strict=True))
 
-    def _missing(self, text: str) -> frozenset[str]:
-        text = text.casefold()
-        return frozenset([word for word in self._words if word not in text])
-
-    def has_problem(self, problem: Item) -> bool:
-        if not self._words:
-            return True
-        return not self._missing(f"{problem['name']} {problem['cause']} {problem['error']}").intersection(
-            *(self._services.get(id, self._words) for id in problem["services"]),
-            *(self._nodes.get(id, self._words) for id in problem["nodes"]),
-        )
+    @cached_property
+    def problems(self) -> list[Item]:
+        """The problems that have each word in their own text, their services or their nodes."""
+        problems = self.overview.problems
+        missing = self._missing_words(_search_texts(problems, "name", "cause", "error"))
+        for id, problem in problems.items():
+            for masks, name in ((self._services, "services"), (self._nodes, "nodes")):
+                for other in problem[name] if missing[id] else ():
+                    missing[id] &= masks.get(other, self._all)
+        return [problem for id, problem in problems.items() if not missing[id]]
 
     def replicas_of(self, subject: Subject) -> list[Item]:
-        words, replicas = self._words, self.overview.replicas_of(subject)
-        if not words:
-            return replicas
-        return [
-            one
-            for one in replicas
-            if self._services.get(one["service"], words).isdisjoint(self._nodes.get(one["node"], words))
-        ]
+        replicas = self.overview.replicas_of(subject)
+        kind, id = subject
+        own, others, link = (
+            (self._nodes, self._services, "service") if kind == "node" else (self._services, self._nodes, "node")
+        )
+        missing = own[id]
+        return [one for one in replicas if not missing & others.get(one[link], missing)] if missing else replicas
 
 
-def _matches(
-    missing: dict[str, frozenset[str]], replicas: dict[str, Items], link: str, others: dict[str, frozenset[str]]
-) -> list[str]:
-    """The items that miss no word, or have a replica that links them to another item with the missing words."""
+def _search_texts(items: Items, *fields: str) -> dict[str, str]:
+    texts = itemgetter(*fields)
+    return {id: " ".join(texts(item)).casefold() for id, item in items.items()}
 
-    @cache
-    def others_with(words: frozenset[str]) -> set[str]:
-        return {id for id, absent in others.items() if words.isdisjoint(absent)}
 
-    def is_linked(id: str, targets: set[str]) -> bool:
-        return bool(targets) and not targets.isdisjoint(map(itemgetter(link), replicas.get(id, {}).values()))
-
-    return [id for id, words in missing.items() if not words or is_linked(id, others_with(words))]
+def _matches(missing: dict[str, int], replicas: dict[str, Items], link: str, others: dict[str, int]) -> list[str]:
+    """The items that lack no word, or have a replica that links them to another item with the missing words."""
+    targets = {mask: {id for id, other in others.items() if not mask & other} for mask in set(missing.values()) - {0}}
+    linked = itemgetter(link)
+    return [
+        id
+        for id, mask in missing.items()
+        if not mask or (targets[mask] and not targets[mask].isdisjoint(map(linked, replicas.get(id, {}).values())))
+    ]

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cache
 from itertools import groupby
 from operator import itemgetter
 
@@ -20,7 +21,6 @@ GLYPHS = {
     "running": (GREEN, "■"),
     "completed": (GREY, "✓"),
 }
-"""The states of replicas, worst first."""
 PACKED = {"■": "▪", "□": "▫"}
 """Without spaces between them, large squares would merge into a bar."""
 SIGNS = {"needs-you": (RED, "▲"), "under-way": (BLUE, "◷"), "on-purpose": (GREY, "‖")}
@@ -31,17 +31,17 @@ GLYPH_LINES_MAX = 4
 HIGH_PERCENT = 85
 
 
-def glyph(state: str) -> Span:
+@cache
+def glyph(state: str, inverted: bool = False) -> Span:
     """The glyph of a replica's state."""
-    return GLYPHS.get(state, GLYPHS["unknown"])
+    style, shape = GLYPHS.get(state, GLYPHS["unknown"])
+    return f"{style} reverse" if inverted else style, shape
 
 
 def glyphs(replicas: Sequence[Item], width: int, highlight: str = "") -> list[Line]:
     """One glyph for each replica. Replicas of the service `highlight` are inverted."""
-    spans, width = [], max(1, width)
-    for replica in sorted(replicas, key=itemgetter("id")):
-        style, shape = glyph(replica["state"])
-        spans.append((f"{style} reverse" if replica["service"] == highlight else style, shape))
+    width = max(1, width)
+    spans = [glyph(one["state"], one["service"] == highlight) for one in sorted(replicas, key=itemgetter("id"))]
     if len(spans) > width * GLYPH_LINES_MAX:
         return flow(([(style, f"{shape}×{count}")] for (style, shape), count in Counter(spans).items()), width, " ")
     across = (width + 1) // 2

@@ -53,7 +53,8 @@ class Printer:
     def write(self, line: Line) -> None:
         current = ""
         for style, text in line:
-            if style != current:
+            is_blank = text.isspace() and "reverse" not in style + current
+            if style != current and not is_blank:
                 self.output.set_attributes(self._attributes(style), self._depth)
                 current = style
             self.output.write(text if self._unicode else to_ascii(text))

@@ -6,6 +6,7 @@ import time
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from itertools import zip_longest
+from operator import itemgetter
 
 from skep.cli.output import cells, cut
 
@@ -17,6 +18,8 @@ Line = list[Span]
 GREY, GREEN, RED, BLUE, AMBER = "#808080", "#5f875f", "#d75f5f", "#0087d7", "#af8700"
 BOLD, SELECTED = "bold", "bold reverse"
 
+_text = itemgetter(1)
+_width = lru_cache(maxsize=4096)(cells)
 _ASCII = str.maketrans("▪▫■□◧◌⊘✖✓▲◷‖●━─→←↑↓…×·", "#o#o+._Xv!~=*=-><^v~x ")
 
 
@@ -28,17 +31,12 @@ def to_ascii(text: str) -> str:
 
 def text_of(line: Line) -> str:
     """The line without styles."""
-    return "".join([text for _, text in line])
+    return "".join(map(_text, line))
 
 
 def width_of(line: Line) -> int:
     """The number of columns that the line takes."""
-    return sum([_width(text) for _, text in line])
-
-
-@lru_cache(maxsize=4096)
-def _width(text: str) -> int:
-    return cells(text)
+    return sum(map(_width, map(_text, line)))
 
 
 def fit(line: Line, width: int) -> Line:
