@@ -43,10 +43,10 @@ def describe(client: Client, kind: str, name: str, form: str) -> None:
       skep {kind} {command} {name}
     """
     view = client.get(path_of(kind, name))
-    emit(view, form, lambda: description(view, show_whole) + _last_output(client, view))
+    emit(view, form, lambda: description(view, show_whole) + failure_output(client, view))
 
 
-def _last_output(client: Client, view: View) -> list[str]:
+def failure_output(client: Client, view: View) -> list[str]:
     """The last lines of a workload's failed container. A healthy workload costs no second request."""
     is_rolled_back = any(one["type"] == "RolledBack" and one["status"] for one in view["conditions"])
     has_errors = is_rolled_back or any(member["lastError"] for member in view["members"])
