@@ -20,7 +20,7 @@ def message(overview: Overview) -> bytes:
 
 
 class ScriptedServer(ThreadingUnixStreamServer):
-    """Serves one client. It also has events and the workload `web`; all other paths are not found."""
+    """Serves one client. It also has events and the workload `web`; it refuses all other paths."""
 
     def __init__(self, path: Path, overview: Overview) -> None:
         super().__init__(str(path), _Handler)
@@ -45,6 +45,7 @@ class ScriptedServer(ThreadingUnixStreamServer):
 
 class _Handler(BaseHTTPRequestHandler):
     server: ScriptedServer
+    protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
         path = self.path.partition("?")[0]
@@ -64,12 +65,13 @@ class _Handler(BaseHTTPRequestHandler):
             elif path in views:
                 self._start(200, json.dumps(as_json(views[path])).encode())
             else:
-                self._start(404, json.dumps({"error": f"there is no {path}"}).encode())
+                self._start(403, json.dumps({"error": "permission denied"}).encode())
             self._write(b"")
 
     def _start(self, status: int, body: bytes) -> None:
         self.send_response_only(status)
         self.send_header("Transfer-Encoding", "chunked")
+        self.send_header("Connection", "close")
         self.end_headers()
         self._write(body)
 

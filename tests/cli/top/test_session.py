@@ -68,7 +68,7 @@ def test_errors_of_logs_and_shell_stay_until_a_key_is_pressed(top: Terminal) -> 
         top.type(keys)
         top.expect("Press any key")
         assert command in top.text
-        assert "skep: there is no /v1/" in top.text
+        assert "skep: permission denied" in top.text
         top.type(" ")
         top.until(lambda: top.selection == "checkout")
 

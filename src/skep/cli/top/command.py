@@ -7,7 +7,7 @@ from __future__ import annotations
 import os
 import sys
 
-from skep.cli.output import emit, say
+from skep.cli.output import Failure, Refusal, emit, say
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,6 +30,15 @@ def top(client: Client, once: bool, form: str) -> None:
       skep top --once
       skep top -o json
     """
+    try:
+        _show(client, once, form)
+    except Refusal as error:
+        if error.status == 404:
+            raise Failure(f"the server at {client.path} is too old for `skep top`: upgrade and restart it") from error
+        raise
+
+
+def _show(client: Client, once: bool, form: str) -> None:
     is_terminal = sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
     if form != "table":
         emit(client.get("/v1/overview"), form, list)

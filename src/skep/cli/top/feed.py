@@ -4,7 +4,7 @@ import json
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -31,7 +31,7 @@ class Feed:
         self._overview = Overview()
         self._clock_offset_s = 0.0
         self._events: deque[Item] = deque(maxlen=EVENTS_KEPT)
-        self._descriptions: dict[Subject, Sequence[str]] = {}
+        self._descriptions: dict[Subject, tuple[str, ...]] = {}
         self._described: tuple[Subject | None, int] = (None, 0)
         self._outage, self._heard_s = "", 0.0
         self._error: Exception | None = None
@@ -126,7 +126,7 @@ class Feed:
             lines = self._description(*subject, width)
         except Failure as error:
             lines = [plain(str(error))]
-        self._descriptions = {subject: lines}
+        self._descriptions = {subject: tuple(lines)}
         self._notify()
 
     def _description(self, kind: str, name: str, width: int) -> list[str]:
@@ -134,6 +134,8 @@ class Feed:
             views = [view for view in self._client.get("/v1/clusters") if view["name"] == name]
             return [line for view in views for line in status.engines(view).folded(width)]
         view = self._client.get(resources.path_of(kind, name))
-        if kind == "workload":  # the page lists all replicas itself, but without their next steps
-            view["members"] = [one for one in view["members"] if one["next"]]
-        return resources.description(view, lambda table: table.folded(width))
+        output = resources.failure_output(self._client, view)[1:]
+        if kind == "workload":
+            view["members"] = []  # the page has a live list of replicas
+        lines = resources.description(view, lambda table: table.folded(width))
+        return [*output, "", *lines] if output else lines

@@ -30,11 +30,11 @@ class Grid:
             len(str(max(map(itemgetter(count), self._services), default=0))) for count in ("ready", "desired")
         )
         self._name_width = min(width // 3, max(10, max(map(len, search.services), default=0)))
-        self._tag_width = 0
+        self._image_width = 0
 
     @property
     def label_width(self) -> int:
-        return 2 + self._name_width + 1 + self._tag_width + self._count_width
+        return 2 + self._name_width + 1 + self._image_width + self._count_width
 
     def _heading(self, row: int) -> list[Line]:
         """The cluster's name above its first service, if there are several clusters."""
@@ -47,7 +47,7 @@ class Grid:
         style = SELECTED if selected else BOLD if subject in self._overview.attention else ""
         name, *rest = wrap([(style, service["id"])], self._name_width)
         line = [sign(self._overview, subject), ("", " "), *fit(name, self._name_width)]
-        line += fit([(GREY, f"  {_tags(service)}")], self._tag_width)
+        line += fit([(GREY, f"  {_image(service)}")], self._image_width)
         first = spread(line, [ready_count(self._overview, subject)], self.label_width)
         return [first, *([("", "  "), *more] for more in rest)]
 
@@ -67,8 +67,8 @@ class Matrix(Grid):
         count = max(1, len(self._nodes))
         longest = max((cells(one["name"]) for one in self._nodes), default=0)
         spare = width - self.label_width - 1 - count * (max(longest, FIGURES_WIDTH) + 2)
-        if spare >= 10:
-            self._tag_width = min(spare, 32, 3 + max((len(_tags(one)) for one in self._services), default=0))
+        if spare >= 12:
+            self._image_width = min(spare, 32, 3 + max((len(_image(one)) for one in self._services), default=0))
         self._column = min(max(COLUMN_MAX, longest), (width - self.label_width - 1) // count - 1)
         # In narrow columns, the group's name appears only in the line above.
         self._names = [
@@ -190,7 +190,7 @@ def _figures(resource: Resource, node: Item, width: int) -> Line:
     return [*line, ("", " "), resource.bar(node, room)] if room >= 3 else line
 
 
-def _tags(service: Item) -> str:
-    """The image's tag, or the old and the new tag during a rollout."""
-    images = (service["previousImage"], service["image"])
-    return " → ".join([image.partition("@")[0].rpartition("/")[2].rpartition(":")[2] for image in images if image])
+def _image(service: Item) -> str:
+    """The image without registry and digest. A rollout shows as `web:1 → 2`."""
+    old, new = (service[field].partition("@")[0].rpartition("/")[2] for field in ("previousImage", "image"))
+    return f"{old} → {new.removeprefix(old.partition(':')[0] + ':')}" if old else new

@@ -1,7 +1,8 @@
 """The pages of `skep top`. Each fills its panes from the state, and divides the screen among them."""
 
+import re
 from abc import ABC, abstractmethod
-from functools import partial
+from functools import lru_cache, partial
 
 from skep.cli.output import cells
 from skep.cli.top.grid import Fleet, Matrix, choose_grid
@@ -113,7 +114,7 @@ class OverviewPage(Page):
         lines += self._grid_lines(width, height - len(lines))
         if not (any(pane.rows for pane in self.panes) if self.query else state.overview.services):
             lines += self._nothing("Create groups and workloads with `skep apply -f FILE`.", width)
-        if (room := height - len(lines) - 1) >= 2 and (events := _events(state, self.query)[:room]):
+        if (room := height - len(lines) - 2) >= 2 and (events := _events(state, self.query)[:room]):
             lines.append([(BOLD, "Recent events")])
             lines += [label + message for label, message in (event_parts(one, state.now_s) for one in events)]
         return lines
@@ -192,10 +193,17 @@ class DetailPage(Page):
         kind, id = self.subject
         if kind == "node":
             return lines + _node_facts(state.overview.nodes.get(id), width)
-        for text in state.descriptions.get(self.subject, ("Loading…",)):
-            label = text[:12] if text[:12].rstrip().endswith(":") else ""
-            lines += hang([(GREY, label)], [(GREY if text.isupper() else "", text[len(label) :])], width)
-        return lines
+        return lines + _styled_description(state.descriptions.get(self.subject, ("Loading…",)), width)
+
+
+@lru_cache(maxsize=1)
+def _styled_description(texts: tuple[str, ...], width: int) -> list[Line]:
+    """Wrap the output of `describe`, with grey labels and column names."""
+    lines = []
+    for text in texts:
+        label = match[0] if (match := re.match(r"[A-Z][a-z ]{1,9}: +", text)) else ""
+        lines += hang([(GREY, label)], [(GREY if text.isupper() else "", text.removeprefix(label))], width)
+    return lines
 
 
 class ChoicePage(DetailPage):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from copy import copy
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
@@ -161,7 +161,7 @@ class State:
     overview: Overview
     now_s: float
     events: tuple[Item, ...] = ()
-    descriptions: Mapping[Subject, Sequence[str]] = field(default_factory=dict)
+    descriptions: Mapping[Subject, tuple[str, ...]] = field(default_factory=dict)
     outage: str = ""
     age_s: float = 0.0
 

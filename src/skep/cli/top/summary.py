@@ -38,16 +38,17 @@ def verdict(overview: Overview) -> str:
     stale = {id for id, cluster in overview.clusters.items() if cluster["stale"]}
     unknown = sum(one["cluster"] in stale for one in services)
     short = sum(one["ready"] < one["desired"] and one["cluster"] not in stale for one in services)
-    total = counted(len(services), "service")
-    if short:
-        text = f"{short} of {total} {'is not at its' if short == 1 else 'are not at their'} count"
-        return f"{text}, {unknown} unknown" if unknown else text
-    if unknown:
-        return f"The state of {unknown} of {total} is unknown"
-    text = {0: "No services yet", 1: "The service is at its count"}.get(
-        len(services), f"All {total} are at their count"
-    )
-    if urgent := urgent_count(overview):
+    if len(services) == 1:
+        (name,) = overview.services
+        text = f"The state of {name} is unknown" if unknown else f"{name} is {'not ' if short else ''}at its count"
+    elif short:
+        text = f"{short} of {len(services)} services {'is not at its' if short == 1 else 'are not at their'} count"
+        text += f", {unknown} unknown" if unknown else ""
+    elif unknown:
+        text = f"The state of {unknown} of {len(services)} services is unknown"
+    else:
+        text = f"All {len(services)} services are at their count" if services else "No services yet"
+    if not short and not unknown and (urgent := urgent_count(overview)):
         return f"{text}, but {counted(urgent, 'problem')} {'needs' if urgent == 1 else 'need'} you"
     return text
 
@@ -163,5 +164,6 @@ def event_parts(event: Item, now_s: float, selected: bool = False) -> tuple[Line
         "%H:%M:%S" if now_s - event["atSeconds"] < 86400 else "%b %d  ", time.localtime(event["atSeconds"])
     )
     return [(SELECTED if selected else GREY, when), (GREY, f"  {event['key']:<18}  ")], [
-        ("", localised(event["message"]))
+        (GREY, f"{event['reason']}: "),
+        ("", localised(event["message"])),
     ]
