@@ -12,10 +12,16 @@ from skep.cli.top import state
 from skep.cli.top.screen import Action, Screen, complete_frame
 from skep.cli.top.symbols import GLYPHS, glyphs
 from skep.cli.top.text import SELECTED, countdown, text_of, to_ascii
-from skep.model.overview import Attention, ClusterSummary, Overview, RemovedItems, ReplicaState
+from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, Overview, RemovedItems, ReplicaState
 from tests.cli.shell import check_golden
 from tests.cli.top.overviews import EMPTY, EVENTS, NOW_S, PROBLEMS, as_json, change, healthy, service, troubled
 
+TWO_CLUSTERS = replace(
+    healthy(workers=0),
+    clusters=(ClusterSummary("edge", "engines"), *healthy().clusters),
+    nodes=(NodeSummary("e", "ip-10-0-12-34.eu-west-1.internal", NodeState.READY, "edge"), *healthy(workers=0).nodes),
+    services=(replace(service("proxy", 0), cluster="edge"), *healthy().services),
+)
 FLEET = troubled(workers=37, more_services=30, replicas_each=10)
 WIDE_TEXT = replace(
     troubled(),
@@ -56,6 +62,7 @@ class User:
         ("wide", troubled(), (200, 30), ""),
         ("tiny", troubled(), (36, 10), ""),
         ("fleet", FLEET, (120, 32), ""),
+        ("clusters", TWO_CLUSTERS, (80, 24), ""),
         ("workload", troubled(), (80, 24), "d"),
         ("node", troubled(), (80, 24), "jjd"),
         ("events", troubled(), (60, 10), "e"),
@@ -68,7 +75,7 @@ def test_screens(name: str, overview: Overview, size: tuple[int, int], keys: str
     check_golden(f"top-{name}", user.text)
 
 
-SAMPLES = [state.Overview().updated(as_json(one)) for one in (WIDE_TEXT, FLEET, troubled(), healthy(), EMPTY)]
+SAMPLES = [state.Overview().updated(as_json(one)) for one in (WIDE_TEXT, FLEET, troubled(), TWO_CLUSTERS, EMPTY)]
 KEYS = [*"jkgGdlse?/w界", "enter", "escape", "tab", "s-tab", "left", "right", "pagedown", "pageup", "backspace"]
 STEPS = st.sampled_from(KEYS + SAMPLES) | st.tuples(st.integers(1, 160), st.integers(1, 40))
 

@@ -64,11 +64,14 @@ def test_the_screen_turns_grey_without_a_server_and_reconnects(top: Terminal, se
 
 
 def test_errors_of_logs_and_shell_stay_until_a_key_is_pressed(top: Terminal) -> None:
-    for keys, command in (("l", "skep workload logs checkout"), ("sj" + ENTER, "skep exec checkout.2")):
+    for keys, command, error in (
+        ("l", "skep workload logs checkout", "skep: permission denied"),
+        ("sj" + ENTER, "skep exec checkout.2", "skep: the server at"),
+    ):
         top.type(keys)
         top.expect("Press any key")
         assert command in top.text
-        assert "skep: permission denied" in top.text
+        assert error in top.text
         top.type(" ")
         top.until(lambda: top.selection == "checkout")
 

@@ -12,6 +12,7 @@ from skep.cli.top.text import BOLD, GREY, SELECTED, Line, beside, fit, spread, w
 
 MATRIX_NODES_MAX = 24
 COLUMN_MIN, COLUMN_MAX = 6, 26
+NAME_LINES_MAX = 3
 FIGURES_WIDTH = len("0.25/16G 100%")
 """A narrower column shows reservations as percentages."""
 TILE_MIN = len("CPU 0.25/16G 100%")
@@ -72,13 +73,13 @@ class Matrix(Grid):
         self._column = min(max(COLUMN_MAX, longest), (width - self.label_width - 1) // count - 1)
         # In narrow columns, the group's name appears only in the line above.
         self._names = [
-            one["name"] if longest <= self._column else one["name"].removeprefix(f"{one['group']}-")
+            one["name"] if cells(one["name"]) <= self._column else one["name"].removeprefix(f"{one['group']}-")
             for one in self._nodes
         ]
 
     @property
     def fits(self) -> bool:
-        return all(max(COLUMN_MIN, cells(name)) <= self._column for name in self._names)
+        return all(max(COLUMN_MIN, cells(name) / NAME_LINES_MAX) <= self._column for name in self._names)
 
     def _row(self, label: list[Line], columns: list[list[Line]]) -> list[Line]:
         return beside([(label, self.label_width + 1), *((one, self._column) for one in columns)])
@@ -96,18 +97,18 @@ class Matrix(Grid):
     def draw_nodes(self, row: int, selected: str, brief: bool = False) -> list[Line]:
         """The head of the matrix. If `brief`, only the names."""
         names = [
-            [[(SELECTED if id == selected else BOLD, name)]]
+            wrap([(SELECTED if id == selected else BOLD, name)], self._column)
             for id, name in zip(self.search.nodes, self._names, strict=True)
         ]
         if brief:
             return self._row([], names)
         units = "reserved, used" if self._column >= FIGURES_WIDTH else "% reserved|used"
-        labels = [[(GREY, text.rjust(self.label_width))] for text in ("", units, *(one.label for one in RESOURCES))]
+        labels = [[(GREY, text.rjust(self.label_width))] for text in (units, *(one.label for one in RESOURCES))]
         columns = [
-            [*name, [node_status(self._overview, node)], *(_figures(one, node, self._column) for one in RESOURCES)]
-            for name, node in zip(names, self._nodes, strict=True)
+            [[node_status(self._overview, node)], *(_figures(one, node, self._column) for one in RESOURCES)]
+            for node in self._nodes
         ]
-        return self._groups() + self._row(labels, columns)
+        return self._groups() + self._row([], names) + self._row(labels, columns)
 
     def _groups(self) -> list[Line]:
         columns: list[tuple[list[Line], int]] = [([], self.label_width + 1)]

@@ -20,6 +20,11 @@ STOP_S = 5.0
 """The time that a command has to exit before it is killed."""
 
 
+def _suspend() -> None:
+    """Stop this job, as the terminal does for Ctrl-Z. Returns when the job continues."""
+    os.killpg(os.getpgrp(), signal.SIGTSTP)
+
+
 class Session:
     """Connects the feed, the screen and the terminal."""
 
@@ -39,7 +44,7 @@ class Session:
             if action.name == "quit":
                 return
             if action.name == "suspend":
-                os.killpg(os.getpgrp(), signal.SIGTSTP)
+                _suspend()
             elif action.name == "logs":
                 self._follow_logs(action.target)
             else:
@@ -65,11 +70,20 @@ class Session:
     def _follow_logs(self, target: str) -> None:
         """Logs go to the normal screen, where the terminal can scroll and search them."""
         arguments = ["workload", "logs", target, "--follow", "--tail", str(LOG_LINES)]
-        with self._terminal.raw_keys(), self._command(arguments, "Esc returns", subprocess.DEVNULL) as process:
-            while process.poll() is None:
-                if {"escape", "q", "c-c", "c-z"}.intersection(self._terminal.read_keys(0.25)):
+        with self._command(arguments, "Esc returns", subprocess.DEVNULL) as process:
+            while key := self._await_interruption(process):
+                if key != "c-z":
                     return
+                _suspend()
         self._pause(process.returncode)
+
+    def _await_interruption(self, process: subprocess.Popen[bytes]) -> str:
+        """The key that interrupts the command, or an empty string when the command has exited."""
+        with self._terminal.raw_keys():
+            while process.poll() is None:
+                if keys := {"escape", "q", "c-c", "c-z"}.intersection(self._terminal.read_keys(0.25)):
+                    return keys.pop()
+        return ""
 
     def _open_shell(self, replica: str) -> None:
         previous = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is meant for the command

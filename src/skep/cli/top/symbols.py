@@ -76,7 +76,8 @@ def node_status(overview: Overview, node: Item) -> Span:
     word = node["state"] if node["state"] != "ready" else node["availability"]
     if word in {"active", ""}:
         return GREY, "leader" if node["leader"] else ""
-    colour, _ = sign(overview, ("node", node["id"]))
+    subject = ("node", node["id"])
+    colour, _ = sign(overview, subject if subject in overview.attention else ("group", node["group"]))
     return f"{colour} {BOLD}", word
 
 
