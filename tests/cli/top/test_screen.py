@@ -119,6 +119,7 @@ def test_the_verdict_hides_no_unreadable_cluster_or_urgent_problem() -> None:
     user.receive(change(clusters=(ClusterSummary("prod", "swarm", 3, 3, 1, stale=True),)))
     assert "The state of 6 of 6 services is unknown" in user.text
     assert "may fail" not in user.text
+    assert user.text.count("stale") == len(healthy().nodes)
 
 
 @pytest.mark.parametrize("size", [(80, 24), (40, 8), (24, 5)])

@@ -73,6 +73,8 @@ def ready_count(overview: Overview, subject: Subject) -> Span:
 
 def node_status(overview: Overview, node: Item) -> Span:
     """The most important word about a node, if there is any."""
+    if node["state"] == "ready" and overview.clusters.get(node["cluster"], {}).get("stale"):
+        return f"{AMBER} {BOLD}", "stale"
     word = node["state"] if node["state"] != "ready" else node["availability"]
     if word in {"active", ""}:
         return GREY, "leader" if node["leader"] else ""
