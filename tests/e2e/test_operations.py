@@ -2,9 +2,11 @@
 
 import pytest
 
+from tests.cli.terminal import ENTER, ESC, Terminal
 from tests.e2e import exec_checks
 from tests.e2e.log_follower import applied, spec
 from tests.e2e.machine import docker
+from tests.e2e.skep import SKEP
 from tests.e2e.specs import QUICKSTART_CENSUS, quickstart
 from tests.e2e.test_rollout import traffic
 from tests.e2e.waiting import eventually
@@ -128,3 +130,33 @@ def test_a_drain_that_gets_stuck_is_cancelled_and_stops_no_replica(swarm: World)
         for name in (node, *others):
             skep.run("activate", name)
         skep.run("workload", "rm", "stuck", "--wait")
+
+
+# --- top
+
+
+def test_top_shows_a_problem_and_leads_to_describe_logs_and_shell(swarm: World) -> None:
+    skep = swarm.skep
+    with (
+        Terminal([SKEP, "top"], skep.environment, 120, 40) as top,
+        applied(skep, spec("greeter", "echo hello; sleep 3600", 2)),
+    ):
+        top.expect("q quit")
+        top.type("/greeter" + ENTER)
+        top.until(lambda: top.selection == "greeter" and top.text.count("■") == 2)
+        for keys, text in (
+            ("d", "Generation:"),
+            ("l", "| hello"),
+            (ESC, "Esc back"),
+            ("s", "Choose a replica"),
+            ("j" + ENTER, "/ #"),
+            ("echo answer$((6 * 7))" + ENTER, "answer42"),
+            ("exit" + ENTER, "Esc back"),
+        ):
+            top.type(keys)
+            top.expect(text)
+        skep.run("workload", "pause", "greeter")
+        top.expect("On purpose")
+        skep.run("workload", "resume", "greeter")
+        top.type("q")
+        assert (top.exit_code(), top.is_restored) == (0, True)
