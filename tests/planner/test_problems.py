@@ -161,6 +161,7 @@ def merged(causes: Causes, symptoms: Sequence[Symptom]) -> list[str]:
         (LOST, [symptom("Repairing", "n1", "n2")], ["under-way Repairing web", "under-way MachineLost"]),
         (LOST, [symptom("CrashLooping", "n1")], ["needs-you CrashLooping web", "under-way MachineLost"]),
         (LOST, [symptom("FailedCreate", **WORKERS), symptom("Repairing", "n1")], ["under-way FailedCreate web"]),
+        (LOST, [symptom("Updating", "n1")], ["under-way Updating web", "under-way MachineLost web"]),
         (DRAINED, [symptom("Repairing", "n1")], ["on-purpose NodeDrained web"]),
         (DRAINED, [symptom("Unplaceable", "n1")], ["needs-you NodeDrained web"]),
         (DRAINED, [symptom("Unplaceable", "")], ["needs-you Unplaceable web", "on-purpose NodeDrained"]),

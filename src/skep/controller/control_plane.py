@@ -31,8 +31,8 @@ from skep.controller.machine_groups import GroupBackend
 from skep.controller.node_engines import NodeAccess, NodeEngines, Replicas
 from skep.controller.nodes import Nodes
 from skep.controller.overview.monitor import Monitor
-from skep.controller.overview.objects import ObjectState
 from skep.controller.overview.readers import Sources
+from skep.controller.overview.replicas import ObjectState
 from skep.controller.ownership import OwnerProbes
 from skep.controller.preview import EffectPredictor, Preview
 from skep.controller.quorum_recovery import Recovery

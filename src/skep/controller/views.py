@@ -221,9 +221,9 @@ class Changes:
     def schedule(self) -> None:
         if self.delay_s is not None and not self._scheduled:
             self._scheduled = True
-            asyncio.get_running_loop().call_later(self.delay_s, self._set_due)
+            asyncio.get_running_loop().call_later(self.delay_s, self.set_due)
 
-    def _set_due(self) -> None:
+    def set_due(self) -> None:
         self._scheduled = False
         self.due.set()
 

@@ -176,7 +176,7 @@ def cluster_problem(cluster: ClusterSummary) -> ProblemView:
         subject=cluster.id,
         name=cluster.id,
         reason="ClusterUnreachable",
-        cause="no manager responds with a quorum" if is_swarm else "most or all of its engines are unreachable",
+        cause="the Swarm is unreachable or has no quorum" if is_swarm else "most or all of its engines are unreachable",
         cluster=cluster.id,
         error=cluster.error,
         next="skep continues when the cluster responds",
@@ -192,7 +192,7 @@ def cluster_problem(cluster: ClusterSummary) -> ProblemView:
 
 @dataclass(frozen=True, slots=True)
 class Symptom:
-    """An object with a main problem, or with replicas on a node that its cluster does not report as down yet."""
+    """An object and its main problem. That is None if its reconcile has not noticed a failed node or cluster yet."""
 
     kind: str
     name: str
@@ -251,6 +251,9 @@ class Causes:
                 self._explained.setdefault(f"node/{node}", []).append(symptom)
         elif problem and not (has_failed_machine and reason in _GROUP_SYMPTOMS):
             self._own[problem.id] = problem
+            # A rollout stays a problem of its own, even if a failed node has set it back.
+            for node in {one.origin for one in symptom.shortfalls} & self._current if reason == "Updating" else ():
+                self._explained.setdefault(f"node/{node}", []).append(symptom)
 
     def _causes(self, symptom: Symptom, reason: str) -> set[str]:
         """Return the nodes that explain all of a service's missing replicas, or none."""

@@ -14,9 +14,10 @@ import structlog
 
 from skep.controller.overview.feed import Feed
 from skep.controller.overview.nodes import cluster_nodes, cluster_summary, group_nodes
-from skep.controller.overview.objects import DOWN, ObjectState, ObjectSummary, summarise, tasks_of
+from skep.controller.overview.objects import ObjectSummary, summarise, tasks_of
 from skep.controller.overview.problem_events import ProblemEvents
 from skep.controller.overview.readers import ClusterReader, RunningTasks, Sources
+from skep.controller.overview.replicas import DOWN, ObjectState, replicas_of
 from skep.controller.reconciler import LastReconcile
 from skep.controller.replica_views import Now
 from skep.controller.repository import EventLog
@@ -25,12 +26,15 @@ from skep.model.errors import SkepError
 from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
-from skep.planner.problems import Causes, Incident, NodeFacts, aged, by_urgency, node_problem
+from skep.planner.problems import Causes, Incident, NodeFacts, Symptom, aged, by_urgency, node_problem
 
 log = structlog.get_logger()
 
-WATCHED_DELAY_S, UNWATCHED_DELAY_S = 0.05, 1.0
-"""How long changes are collected before an update."""
+WATCHED_DELAY_S = 0.05
+"""How long changes are collected before an update for watchers."""
+
+REST_FACTOR, REST_MAX_S = 20, 10.0
+"""Without watchers, the pause after an update is this many times its length, so that reconciles keep their speed."""
 
 TICK_S = 1.0
 """Interval of updates while time alone can change a problem or end a watch."""
@@ -63,7 +67,7 @@ class Monitor:
         self._state_of, self._seen, self._wake = state_of, seen, wake
         self._feed, self._events = Feed(f"{int(self._clock.wall_s() * 1000):x}"), ProblemEvents()
         self._updating = asyncio.Lock()
-        self._watched_until_s = -math.inf
+        self._watched_until_s, self._rest_s = -math.inf, TICK_S
         self._readers: dict[str, ClusterReader] = {}
         self._readings: object = None
         self._groups: dict[Key, ObjectState] = {}
@@ -89,7 +93,7 @@ class Monitor:
         self._watched_until_s = max(self._watched_until_s, self._clock.monotonic_s() + wait_s + WATCH_S)
         if not was_watched:
             self._apply_watch()
-            self._changes.due.set()
+            self._changes.set_due()
             with suppress(TimeoutError):
                 async with asyncio.timeout(FIRST_READING_S):
                     for reader in list(self._readers.values()):
@@ -103,7 +107,7 @@ class Monitor:
         return self._clock.monotonic_s() < self._watched_until_s
 
     def _apply_watch(self) -> None:
-        self._changes.delay_s = WATCHED_DELAY_S if self._is_watched() else UNWATCHED_DELAY_S
+        self._changes.delay_s = WATCHED_DELAY_S if self._is_watched() else self._rest_s
         for reader in self._readers.values():
             reader.set_watched(self._is_watched())
 
@@ -116,7 +120,7 @@ class Monitor:
             tasks: dict[str, asyncio.Task[None]] = {}
             while True:
                 self._changes.due.clear()
-                began_s, was_watched = self._clock.monotonic_s(), self._is_watched()
+                began_s = self._clock.monotonic_s()
                 try:
                     await self._follow_clusters(group, tasks)
                     await self._check_unchanged()
@@ -126,11 +130,17 @@ class Monitor:
                     log.warning("cannot update the overview", error=str(error))
                 except Exception:
                     log.exception("updating the overview failed with an unexpected error")
-                await self._clock.sleep(min(TICK_S, self._clock.monotonic_s() - began_s))
-                is_moving = any(p.attention is Attention.UNDER_WAY for p in self._problems.values())
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(TICK_S if was_watched or is_moving or self._events.pending else None):
-                        await self._changes.due.wait()
+                await self._rest(self._clock.monotonic_s() - began_s)
+
+    async def _rest(self, took_s: float) -> None:
+        """Wait for the next change, or until time alone may have changed something."""
+        await self._clock.sleep(min(TICK_S, took_s))
+        self._rest_s = TICK_S if self._is_watched() else min(REST_MAX_S, max(TICK_S, REST_FACTOR * took_s))
+        self._apply_watch()
+        is_moving = self._events.pending or any(p.attention is Attention.UNDER_WAY for p in self._problems.values())
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self._rest_s if is_moving or self._is_watched() else None):
+                await self._changes.due.wait()
 
     async def _follow_clusters(self, group: asyncio.TaskGroup, tasks: dict[str, asyncio.Task[None]]) -> None:
         """Keep one reader running for each cluster."""
@@ -205,19 +215,20 @@ class Monitor:
         del self._changes.keys[key]
         try:
             state = await self._state_of(key)
+            replicas = [one async for one in self._paced(replicas_of(state, self._nodes, self._now()) if state else ())]
         except (SkepError, asyncio.CancelledError):
             self._changes.keys[key] = None
             raise
         old, new = self._objects.get(key) or ObjectSummary(), ObjectSummary()
         if state is not None:
-            new = summarise(state, old, self._nodes, state.view.cluster in clusters, self._now())
+            new = summarise(state, old, replicas, state.view.cluster in clusters, self._now())
         _put(self._objects, key, new if state else None)
         _put(self._troubled, key, new if new.symptom or new.side_problems else None)
         if key.kind is Kind.GROUP:
             _put(self._groups, key, state)
             self._readings = None
-            if new.groups != old.groups:
-                self.cluster_changed(new.cluster)
+        if (new.groups, new.is_unreachable) != (old.groups, old.is_unreachable):
+            self.cluster_changed(new.cluster)
         self._feed.stage("groups", old.groups, new.groups)
         self._feed.stage("services", old.services, new.services)
         self._feed.stage("replicas", old.replicas, new.replicas)
@@ -265,6 +276,10 @@ class Monitor:
             found += summary.side_problems
             if summary.symptom:
                 causes.add(summary.symptom)
+        stale = {cluster.id for cluster in outages}
+        async for key, summary in self._paced(self._objects.items() if stale else ()):
+            if summary.cluster in stale and not summary.symptom:
+                causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found += causes.problems()
         problems = {p.id: aged(p, self._problems.get(p.id), wall_s) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())

@@ -6,8 +6,9 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from skep.controller.engines import StaticClusters
-from skep.controller.overview.objects import DOWN, ObjectState, machine_name, step_of, wall_time_s
+from skep.controller.overview.objects import machine_name
 from skep.controller.overview.readers import ClusterReader, node_id
+from skep.controller.overview.replicas import DOWN, ObjectState, step_of, wall_time_s
 from skep.controller.replica_views import Now, names_of, outlook_of
 from skep.model.engine import NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Node
 from skep.model.nodes import address_of, drain_of
@@ -185,16 +186,23 @@ def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) 
         step = Step(f"skep restarts {name}", step.at_s)
         if desired.role is not Role.MANAGER:
             then = Step(f"skep replaces it after {desired.limits.start_attempts} failed starts")
+    elif life is Life.RUNNING and _was_just_restarted(member, forecast):
+        life, step = Life.STOPPED, Step(f"skep waits for the restarted {name} to become healthy")
     return replace(
         facts,
         node=replace(facts.node, cpus_used=None, memory_used=None) if facts.node.state in DOWN else facts.node,
         life=life,
-        error=coming.error or member.detail,
+        error=coming.error or ("" if HEALTH in forecast.observed.silent else member.detail),
         since_s=wall_time_s(forecast.look_s - member.sick_s, now),
         step=step,
         then=then,
         overdue=member.sick_s >= patience_s.get(facts.node.state, math.inf),
     )
+
+
+def _was_just_restarted(member: Member, forecast: Forecast) -> bool:
+    starts = (f for f in forecast.ledger.failures if f.subject == member.id and f.kind is ActionKind.START)
+    return any(start.retry_s > forecast.now_s for start in starts)
 
 
 def _vanished(facts: NodeFacts, old: NodeSummary, group: ObjectState) -> NodeFacts:
