@@ -13,6 +13,7 @@ from skep.model.plan import Note
 from skep.model.spec import Kind
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
+from skep.planner.members import LASTING_MAX_S
 
 AT_ONCE, NEVER = 0.0, math.inf
 RETRYING_S = 60.0
@@ -247,6 +248,8 @@ def soonest(steps: list[Step]) -> Step:
 def _next_step(facts: ObjectFacts, reason: str) -> Step:
     if reason in _FAILED_ACTIONS or reason == "NameConflict":
         return Step("skep retries", facts.retry_s)
+    if reason == "CrashLooping" and not facts.shortfalls:
+        return Step(f"resolved if the containers stay up for {LASTING_MAX_S:g} s")
     return soonest([*map(Step, facts.view.doing[:1]), *(one.step for one in facts.shortfalls)])
 
 

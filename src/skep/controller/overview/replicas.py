@@ -138,7 +138,7 @@ class _SwarmReplicas:
             return ReplicaState.COMPLETED
         if task.state in ENDED or task.desired_state not in LIVE:
             return ReplicaState.MISSING if task.state == "rejected" else ReplicaState.DEAD
-        if not task.node_id or (task.state == "pending" and task.error):
+        if not (task.node_id or failed) or (task.state == "pending" and task.error):
             return ReplicaState.WAITING
         if failed is not None and failed.state == "rejected" and task.state != "starting":
             return ReplicaState.MISSING
@@ -163,10 +163,11 @@ def _task_step(name: str, task: Task, failed: Task | None) -> Step:
         return Step(f"the Swarm places {name} when a node fits")
     if task.state == "starting":
         return Step(f"{name} counts as ready once it is healthy")
+    if task.desired_state == "ready" and failed is not None:
+        return Step(f"the Swarm retries {name}", round(task.created_s + RESTART_DELAY_S, 1))
     if task.state in ENDED:
-        return Step(f"the Swarm replaces {name}", round(task.since_s + RESTART_DELAY_S, 1))
-    is_delayed = failed is not None and task.desired_state == "ready"
-    return Step(f"the Swarm starts {name}", round(task.created_s + RESTART_DELAY_S, 1) if is_delayed else 0.0)
+        return Step(f"the Swarm retries {name}", round(task.since_s + RESTART_DELAY_S, 1))
+    return Step(f"the Swarm starts {name}")
 
 
 def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, now: Now) -> Iterator[ReplicaFacts]:
