@@ -5,7 +5,7 @@ import pytest
 from tests.cli.terminal import ENTER, ESC, Terminal
 from tests.e2e import exec_checks
 from tests.e2e.log_follower import applied, spec
-from tests.e2e.machine import docker
+from tests.e2e.machine import ask, docker
 from tests.e2e.skep import SKEP
 from tests.e2e.specs import QUICKSTART_CENSUS, quickstart
 from tests.e2e.test_rollout import traffic
@@ -42,6 +42,46 @@ def test_logs_merge_the_output_of_all_nodes(swarm: World) -> None:
         assert {label.partition("@")[2] for label in labels} == {node["Hostname"] for node in swarm.nodes()}
         assert (list(times), done.stderr.count("oops"), done.returncode) == (sorted(times), 3, 0)
         assert skep.run("workload", "logs", "talk.2", "--no-prefix") == "one\ntwo\n"
+
+
+# --- overview
+
+
+def problems(swarm: World) -> set[tuple[str, ...]]:
+    found = ask(swarm.skep.socket, "/v1/overview")["problems"]
+    return {(p["attention"], p["reason"], *p["services"]) for p in found}
+
+
+def test_the_overview_has_problems_reservations_and_use(swarm: World) -> None:
+    def resources() -> list[tuple[float, bool]]:
+        nodes = ask(swarm.skep.socket, "/v1/overview")["nodes"]
+        return [(node["cpusReserved"], 0 < (node["memoryUsed"] or 0) < node["memory"]) for node in nodes]
+
+    cpus = ask(swarm.manager(), "/info")["NCPU"]
+    with applied(swarm.skep, spec("big", "sleep 3600", 4, Resources={"Reservations": {"Cpus": cpus}})):
+        eventually(lambda: problems(swarm), {("needs-you", "Unplaceable", "big")})
+        eventually(resources, [(cpus, True)] * 3)
+        assert "Needs you:\n  workload/big: no node fits big." in swarm.skep.run("status")
+    eventually(lambda: problems(swarm), set())
+
+
+@pytest.mark.slow
+def test_a_killed_machine_is_one_problem_and_no_crash_loop(swarm: World) -> None:
+    def restarts() -> int:
+        seen.update(problems(swarm))
+        replicas = ask(swarm.skep.socket, "/v1/overview")["replicas"]
+        return sum(r["restarts"] for r in replicas if r["service"] == "pet" and r["state"] == "running")
+
+    seen: set[tuple[str, ...]] = set()
+    node = next(n for n in ask(swarm.skep.socket, "/v1/overview")["nodes"] if n["role"] == "worker")
+    with applied(swarm.skep, spec("pet", "sleep 3600", Constraints=[f"node.hostname=={node['name']}"])):
+        swarm.skep.await_converged()
+        for kills in (1, 2):
+            swarm.skep.engine.docker("kill", node["machine"])
+            eventually(restarts, kills)
+            eventually(lambda: problems(swarm), set())
+    assert any(reason == "MachineStopped" and "pet" in services for _, reason, *services in seen)
+    assert "CrashLooping" not in {reason for _, reason, *_ in seen}
 
 
 # --- drain, activate

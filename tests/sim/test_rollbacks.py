@@ -243,7 +243,7 @@ def test_w47_a_rollback_ends_also_where_what_served_gets_sick_at_the_moment_when
     ends: set[tuple[bool, str]] = set()
     for hundredths in range(290, 320):
         badly("web:ill", partial(body, after_s=hundredths / 100, ends=ends))
-    assert ends == {(False, "Paused"), (True, "Updating")}
+    assert ends == {(False, "Paused"), (True, "Repairing")}
 
 
 def test_w47_nothing_goes_back_where_nothing_is_rolled() -> None:

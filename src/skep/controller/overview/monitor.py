@@ -69,6 +69,7 @@ class Monitor:
         self._updating = asyncio.Lock()
         self._watched_until_s, self._rest_s = -math.inf, TICK_S
         self._readers: dict[str, ClusterReader] = {}
+        self._initial: Iterable[Key] = ()
         self._readings: object = None
         self._groups: dict[Key, ObjectState] = {}
         self._objects: dict[Key, ObjectSummary] = {}
@@ -83,8 +84,7 @@ class Monitor:
 
     async def problems(self) -> tuple[ProblemView, ...]:
         """Return the current problems, most urgent first."""
-        if self._changes.keys or self._updating.locked():
-            await self._update()
+        await self._update_all()
         return by_urgency(self._problems.values())
 
     async def overview(self, since: str, wait_s: float) -> Overview:
@@ -99,9 +99,15 @@ class Monitor:
                     for reader in list(self._readers.values()):
                         await reader.complete.wait()
         if not was_watched or not since:
-            await self._update()
+            await self._update_all()
         await self._feed.wait(since, wait_s)
         return self._feed.since(since, self._clock.wall_s())
+
+    async def _update_all(self) -> None:
+        """Include the objects that were not reconciled since the start. Background updates wait for that."""
+        self._changes.keys.update({key: None for key in self._initial if key not in self._objects})
+        self._initial = ()
+        await self._update()
 
     def _is_watched(self) -> bool:
         return self._clock.monotonic_s() < self._watched_until_s
@@ -115,7 +121,8 @@ class Monitor:
 
     async def run(self, keys: Iterable[Key]) -> None:
         """Start with the existing `keys`, and update after each change. A failure must not stop the controller."""
-        self._changes.keys.update(dict.fromkeys(keys))
+        self._initial = keys
+        self._apply_watch()
         async with asyncio.TaskGroup() as group:
             tasks: dict[str, asyncio.Task[None]] = {}
             while True:
@@ -227,7 +234,7 @@ class Monitor:
         if key.kind is Kind.GROUP:
             _put(self._groups, key, state)
             self._readings = None
-        if (new.groups, new.is_unreachable) != (old.groups, old.is_unreachable):
+        if (new.machines, new.is_unreachable) != (old.machines, old.is_unreachable):
             self.cluster_changed(new.cluster)
         self._feed.stage("groups", old.groups, new.groups)
         self._feed.stage("services", old.services, new.services)

@@ -192,7 +192,7 @@ def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) 
         facts,
         node=replace(facts.node, cpus_used=None, memory_used=None) if facts.node.state in DOWN else facts.node,
         life=life,
-        error=coming.error or ("" if HEALTH in forecast.observed.silent else member.detail),
+        error=coming.error or ("" if entry or HEALTH in forecast.observed.silent else member.detail),
         since_s=wall_time_s(forecast.look_s - member.sick_s, now),
         step=step,
         then=then,

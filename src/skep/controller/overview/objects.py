@@ -27,10 +27,15 @@ from skep.store.documents import spec_of
 
 @dataclass(slots=True)
 class ObjectSummary:
-    """An object's share of the overview. `tasks` are those from which the replicas were derived."""
+    """An object's share of the overview.
+
+    machines: the ID of each machine, and whether it is healthy.
+    tasks: those from which the replicas were derived.
+    """
 
     cluster: str = ""
     is_unreachable: bool = False
+    machines: tuple[tuple[str, bool], ...] = ()
     groups: tuple[GroupSummary, ...] = ()
     services: tuple[ServiceSummary, ...] = ()
     replicas: tuple[ReplicaSummary, ...] = ()
@@ -54,6 +59,7 @@ def summarise(
     is_unlisted = seen is None or EVERYTHING in seen.observed.silent
     if not isinstance(spec, WorkloadSpec):
         summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready),)
+        summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
         shortfalls = tuple(_missing_machines(state, now))
     elif is_unlisted and before.services:
         summary.services, summary.replicas = before.services, before.replicas
