@@ -28,6 +28,11 @@ def test_routine_work_and_flapping_cause_no_events() -> None:
     assert len(events([[LOST]] * 20 + [[], [], [LOST]] * 20)) == 1
 
 
+def test_a_problem_that_a_wider_one_covers_is_not_resolved() -> None:
+    outage = replace(LOST, id="cluster/prod", kind="cluster", name="prod", nodes=("1",))
+    assert [event.split()[1] for event in events([[LOST]] * 20 + [[outage]] * 20)] == ["UnderWay", "UnderWay"]
+
+
 def test_many_problems_are_summarised() -> None:
     many = [replace(LOST, id=str(number)) for number in range(1000)]
     found = events([many] * 10)

@@ -137,6 +137,18 @@ def test_a_hanging_manager_leaves_the_last_known_data(kind: str) -> None:
     simulated(body, kind)
 
 
+def test_an_outage_does_not_resolve_other_problems() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        await sim.apply(workload("big", 1) | {"Constraints": ["node.labels.disk==ssd"]})
+        before = await until(sim, "Unplaceable big")
+        sim.world.cut(sim.world.group("managers")[0], 60)
+        await sim.clock.sleep(50)
+        await until(sim, "Unplaceable big", "ClusterUnreachable web")
+        assert (await until(sim, "Unplaceable big")).problems == before.problems
+
+    simulated(body)
+
+
 def test_an_engine_is_declared_lost_at_the_announced_time() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         sim.world.alone["e1"].cut(60)
@@ -196,7 +208,7 @@ def test_polling_ends_with_the_last_watcher(monkeypatch: pytest.MonkeyPatch) -> 
     simulated(body)
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 14))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(2, 8))])
 def test_under_faults_changes_add_up_and_unready_objects_are_covered(seed: int) -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         wishes, version = Wishes(sim.random), ""

@@ -69,7 +69,7 @@ class Feed:
 
     async def wait(self, version: str, seconds: float) -> None:
         """Wait for a version other than this one, at most `seconds`."""
-        if version == self.version:
+        if seconds and version == self.version:
             with suppress(TimeoutError):
                 await asyncio.wait_for(self._published.wait(), seconds)
 

@@ -144,6 +144,9 @@ class Monitor:
         await self._clock.sleep(min(TICK_S, took_s))
         self._rest_s = TICK_S if self._is_watched() else min(REST_MAX_S, max(TICK_S, REST_FACTOR * took_s))
         self._apply_watch()
+        for incident in self._node_problems:
+            if incident.problem.attention is Attention.UNDER_WAY and incident.node.cluster in self._readers:
+                self._readers[incident.node.cluster].read_soon()  # events about nodes can be lost
         is_moving = self._events.pending or any(p.attention is Attention.UNDER_WAY for p in self._problems.values())
         with suppress(TimeoutError):
             async with asyncio.timeout(self._rest_s if is_moving or self._is_watched() else None):

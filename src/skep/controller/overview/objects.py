@@ -11,6 +11,7 @@ from skep.controller.services import ServiceActuator
 from skep.controller.workloads import NowhereActuator
 from skep.model.engine import Task
 from skep.model.overview import (
+    Attention,
     GroupSummary,
     ProblemView,
     ReplicaState,
@@ -35,6 +36,7 @@ class ObjectSummary:
 
     cluster: str = ""
     is_unreachable: bool = False
+    generation: int = 0
     machines: tuple[tuple[str, bool], ...] = ()
     groups: tuple[GroupSummary, ...] = ()
     services: tuple[ServiceSummary, ...] = ()
@@ -54,7 +56,7 @@ def summarise(
 ) -> ObjectSummary:
     """Summarise an object. While its members cannot be listed, it keeps the replicas and counts of `before`."""
     view, seen, spec = state.view, state.seen, spec_of(state.document.spec)
-    summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), tasks=tasks_of(seen))
+    summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), view.generation, tasks=tasks_of(seen))
     shortfalls: tuple[Shortfall, ...] = ()
     is_unlisted = seen is None or EVERYTHING in seen.observed.silent
     if not isinstance(spec, WorkloadSpec):
@@ -73,7 +75,10 @@ def summarise(
     problems = object_problems(_facts(state, shortfalls, has_cluster, now))
     main = next((problem for problem in problems if problem.id == view.key), None)
     summary.side_problems = tuple(problem for problem in problems if problem is not main)
-    if main or shortfalls:
+    last = before.symptom.problem if before.symptom else None
+    if is_unlisted and last and last.attention is Attention.NEEDS_YOU and summary.generation == before.generation:
+        summary.symptom = before.symptom  # an outage does not end a crash loop
+    elif main or shortfalls:
         summary.symptom = Symptom(view.kind, view.name, view.cluster, main, shortfalls)
     return summary
 

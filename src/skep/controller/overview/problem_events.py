@@ -1,7 +1,7 @@
 """Chooses the events for problems that appear, change hands or are resolved. Time is an argument."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from skep.model.overview import Attention, ProblemView
@@ -65,7 +65,8 @@ class ProblemEvents:
     def due(self, problems: Mapping[str, ProblemView], groups: Mapping[str, str], now_s: float) -> list[ProblemEvent]:
         """Return the events to record now. `groups` maps the IDs of nodes to their groups."""
         changed = [id for id, problem in problems.items() if self._is_news(problem)]
-        changed += [id for id in self._reported if id not in problems]
+        merged = _merged(problems.values())
+        changed += [id for id in self._reported if id not in problems and id not in merged]
         self._pending = {id: self._pending.get(id, now_s) for id in changed}
         settled = [id for id, since_s in self._pending.items() if now_s - since_s >= SETTLE_S]
         if now_s - self._window_s >= WINDOW_S:
@@ -90,6 +91,12 @@ class ProblemEvents:
         key = _key(problem, groups)
         self._reported[id] = key, problem
         return ProblemEvent(key, _REASONS[problem.attention], _message(problem))
+
+
+def _merged(problems: Iterable[ProblemView]) -> set[str]:
+    """Return the IDs that problems would have if a wider one did not cover them. They are not resolved."""
+    wider = [problem for problem in problems if problem.kind != "workload"]
+    return {f"node/{id}" for p in wider for id in p.nodes} | {f"workload/{name}" for p in wider for name in p.services}
 
 
 def _key(problem: ProblemView, groups: Mapping[str, str]) -> str:
