@@ -48,8 +48,9 @@ def skep(request: pytest.FixtureRequest, world: World) -> Iterator[Skep]:
 
 
 def test_a_flood_survives_a_stalled_reader_and_a_killed_server(skep: Skep, world: World) -> None:
+    seconds = 60 if skep is world.skep else 10  # a manager relays logs several times more slowly
     with (
-        applied(skep, spec("flood", counter(60), Constraints=ON_WORKERS)),
+        applied(skep, spec("flood", counter(seconds), Constraints=ON_WORKERS)),
         follow(skep, "flood") as steady,
         follow(skep, "flood") as stalled,
     ):
@@ -59,13 +60,13 @@ def test_a_flood_survives_a_stalled_reader_and_a_killed_server(skep: Skep, world
         before = {process.pid: memory_mib(process.pid) for process in (skep.server, steady.process, stalled.process)}
         (container,) = world.containers()["flood"]
         docker(world.holder(container), "exec", container, "touch", "/go")
-        eventually(lambda: steady.last_number() > 450_000, True, within_s=600)
+        eventually(lambda: steady.last_number() > seconds * 7500, True, within_s=600)
         assert max(memory_mib(pid) - mib for pid, mib in before.items()) < GROWTH_MIB_MAX
         skep.kill()
         skep.start()
         stalled.reading.set()
         for follower in (steady, stalled):
-            eventually(follower.last_number, 600_001, within_s=600)
+            eventually(follower.last_number, seconds * 10_000 + 1, within_s=600)
             assert follower.jumps() == []
             assert follower.interrupt() == 130
 

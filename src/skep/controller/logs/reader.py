@@ -25,6 +25,9 @@ BUFFER_BYTES = 512 * 1024
 SEARCH_TAILS = (100, 2000, 40_000)
 """Tails in which to look for a position. An engine finds a tail at once, but scans the whole log to find a time."""
 
+LONG_TAILS = (250_000, 2_000_000)
+"""Tails that are too long to transfer. The engine filters them by time."""
+
 SPARE_ENTRIES = 100
 """Added to a requested tail, because an engine counts each 16 KiB of a long line as a line."""
 
@@ -242,10 +245,14 @@ class LogReader:
         """Yield the lines after the last one read. Requests longer tails until one starts before that line."""
         start = copy(self._read_to)
         last = max(start.stdout, start.stderr)
+        first_lines: list[LogLine] = []
         for options in self._searches(last.time_ns, follow):
+            if options.tail and len(set(first_lines)) < len(first_lines):
+                continue  # two tails started with the same line, so the log is short
             async with self._open(options) as log:
                 lines = await anext(log, None)
                 if lines and options.tail and lines[0].time_ns >= start.mark(lines[0]).time_ns:
+                    first_lines += [] if options.since_ns else lines[:1]
                     continue
                 if lines and last.lines and lines[0].time_ns > last.latest_ns:
                     if follow:
@@ -265,6 +272,7 @@ class LogReader:
             # A time keeps the engine from decompressing its rotated files at each poll.
             tails = [LogOptions(int(self._expected_lines * factor), since_ns, follow) for factor in (1.6, 4, 20)]
         tails += [LogOptions(tail, follow=follow) for tail in SEARCH_TAILS if time_ns and tail > self._expected_lines]
+        tails += [LogOptions(tail, since_ns, follow) for tail in LONG_TAILS if time_ns]
         return [*tails, LogOptions(None, since_ns, follow)]
 
 
