@@ -83,7 +83,7 @@ class Feed:
         try:
             for _, message in EventStream(self._client, "/v1/overview/stream", SILENCE_S, self._parse):
                 self._clock_offset_s = message["atSeconds"] - time.time()
-                self._overview, self._outage = self._overview.updated(message), ""
+                self._overview, self._outage = self._overview.updated(message, self._checkpoint), ""
                 self._started.set()
                 self._notify()
             raise Failure(f"the server at {self._client.path} has stopped")
@@ -97,12 +97,12 @@ class Feed:
         time.sleep(RECONNECT_S)
 
     def _parse(self, data: bytes) -> Any:
-        def after_pause(item: Item) -> Item:
-            if not self._unpaused.is_set():
-                self._unpaused.wait()
-            return item
+        return json.loads(data, object_hook=self._checkpoint)
 
-        return json.loads(data, object_hook=after_pause)
+    def _checkpoint(self, item: Item) -> Item:
+        if not self._unpaused.is_set():  # much cheaper than `wait`
+            self._unpaused.wait()
+        return item
 
     def _follow_events(self) -> None:
         since = self._events[-1]["seq"] if self._events else 0

@@ -139,10 +139,11 @@ class Fleet(Grid):
             self.node_rows += [ids[start : start + across] for start in range(0, len(ids), across)]
 
     def _notable(self) -> dict[str, int]:
-        """The rank of each node to watch: not ready, with an unhealthy replica, or with another problem."""
+        """The rank of each node to watch: not ready or stale, with an unhealthy replica, or with another problem."""
         ranks = {id: 2 for kind, id in self._overview.attention if kind == "node"}
         ranks |= {one["node"]: 1 for one in self._overview.unhealthy.values()}
-        return ranks | {one["id"]: 0 for one in self._nodes if one["state"] != "ready"}
+        stale = {id for id, cluster in self._overview.clusters.items() if cluster["stale"]}
+        return ranks | {one["id"]: 0 for one in self._nodes if one["state"] != "ready" or one["cluster"] in stale}
 
     def draw_service(self, row: int, selected: str) -> list[Line]:
         service = self._services[row]

@@ -56,11 +56,11 @@ class Overview:
         self.attention: dict[Subject, str] = {}
         """Who acts next on the most urgent problem of each subject."""
 
-    def updated(self, message: Item) -> Overview:
-        """The version after a snapshot or a change."""
+    def updated(self, message: Item, checkpoint: Callable[[Item], Item] = lambda item: item) -> Overview:
+        """The version after a snapshot or a change. Each item passes `checkpoint`, where a thread can pause."""
         for name in (*_ORDERS, "replicas", "problems"):
             for item in message[name]:
-                sanitize(item)
+                sanitize(checkpoint(item))
         removed = message.get("removed", {})
         new = copy(self) if "removed" in message else Overview()
         for name, order in _ORDERS.items():

@@ -19,7 +19,7 @@ from functools import cache
 from skep.cli.output import is_colourful, is_utf8
 from skep.cli.top.text import Line, to_ascii
 
-ESCAPE_S = 0.025
+ESCAPE_S = 0.015
 """If nothing follows an escape character within this time, it is the Esc key."""
 UPDATE_S = 0.1
 """The shortest time between two frames that no key caused."""
