@@ -34,6 +34,16 @@ def test_every_route_enforces_its_role(tmp_path: Path) -> None:
             assert {route for route, words in requests.items() if server.ask(pair, *words).status != 403} == expected
 
 
+def test_a_viewer_lists_nodes_and_cannot_change_them(tmp_path: Path) -> None:
+    front = FrontDouble()
+    with tls_running(front, tmp_path) as server:
+        viewer = server.authority.issue(Subject("eve", units=["skep:viewer"]))
+        assert server.ask(viewer, "GET", "/v1/nodes").status == 200
+        for action, body in (("drain", b"{}"), ("drain", b'{"dryRun": true}'), ("activate", b"{}")):
+            assert server.ask(viewer, "POST", f"/v1/nodes/worker-1/{action}", body).status == 403
+    assert not front.drains
+
+
 @pytest.mark.parametrize("route", ["GET /v1/new", "GET /v1/workloads/web/new", "WEBSOCKET /v1/status", "PUT /status"])
 def test_an_unlisted_route_requires_an_admin(route: str) -> None:
     assert "requires skep:admin" in TlsPeer("eve", Role.VIEWER).denial_reason(*route.split())

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.click_parser import offered
+from skep.model.errors import NotFoundError
 from skep.model.spec import Key
 from skep.model.views import ClusterView, DrainEffectView, MemberView, NodeListView
 from tests.api.front_double import GROUP, NODE, WORKLOAD, FrontDouble
@@ -69,6 +70,33 @@ def test_detach_and_activate_do_not_wait(shell: Shell) -> None:
     assert shell.skep("activate", "worker-1").out == "Node worker-1 is active.\n"
 
 
+def test_a_forced_drain_reports_replicas_that_did_not_start(shell: Shell, front: FrontDouble) -> None:
+    front.node_lists = deque([NodeListView((replace(DRAINED, detail="web.2 had not started"),))])
+    result = shell.skep("drain", "worker-1", "--force")
+    assert (result.code, "web.2 had not started" in result.err) == (0, True)
+
+
+def test_a_swarm_as_json_has_its_nodes(shell: Shell, front: FrontDouble) -> None:
+    front.known_clusters = (ClusterView("managers", "swarm", "group/managers"),)
+    front.node_lists = deque([NodeListView((NODE,)), OUTAGE])
+    for expected in ((["worker-1"], ""), ([], OUTAGE.errors[0])):
+        cluster = json.loads(shell.skep("cluster", "describe", "managers", "-o", "json").out)
+        assert ([node["name"] for node in cluster["nodes"]], cluster["nodesError"]) == expected
+
+
+@pytest.mark.parametrize("command", ["cluster ls", "cluster describe managers"])
+def test_cluster_commands_work_with_a_server_that_lists_no_nodes(
+    shell: Shell, front: FrontDouble, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    async def nodes(cluster: str = "") -> NodeListView:
+        raise NotFoundError("no such route")
+
+    front.known_clusters = (ClusterView("managers", "swarm", "group/managers"),)
+    monkeypatch.setattr(front, "nodes", nodes)
+    result = shell.skep(*command.split())
+    assert (result.code, "managers" in result.out) == (0, True)
+
+
 def test_node_names_are_completed(server: Running) -> None:
     assert offered("node", "w", {"socket": str(server.path)}) == ["worker-1"]
 
@@ -78,9 +106,9 @@ def test_node_names_are_completed(server: Running) -> None:
     [
         ("status", ["worker-1 is drained"]),
         ("group ls", ["worker-1 is drained"]),
-        ("group ls -o wide", ["m1", "10.20.0.2"]),
+        ("status -o wide", ["m1", "10.20.0.2"]),
         ("group describe workers", ["worker-1", "10.20.0.2", "running (drained)"]),
-        ("workload describe web", ["worker-1 (m1)", "10.20.0.2", "(node drained)"]),
+        ("workload describe web", ["worker-1  -  ", "MACHINE", "  m1  ", "(node drained)"]),
         ("cluster ls", ["1 (1 drained)"]),
         ("cluster describe managers", ["worker-1", "m1", "10.20.0.2", "by ada"]),
     ],

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 
 from skep.blocking_http import quoted
@@ -78,9 +79,12 @@ def drain(
         state = "already drained" if node["availability"] == "drained" and not change["changed"] else "drained"
         change["node"] = _wait_until_drained(client, node, timeout_s)
         emit(change, form, lambda: [f"Node {name} is {state}. To use it again, run: skep activate {name}"])
-        if change["node"]["detail"] and node["availability"] == "draining" and not force:
+        if change["node"]["detail"] and node["availability"] == "draining":
             flush()
-            raise Failure(f"{plain(change['node']['detail'])}: see `skep status`")
+            problem = f"{plain(change['node']['detail'])}: see `skep status`"
+            if not force:
+                raise Failure(problem)
+            print(f"skep: {problem}", file=sys.stderr)
 
 
 def activate(client: Client, name: str, cluster: str, why: str, form: str) -> None:

@@ -7,7 +7,7 @@ import sys
 from skep.blocking_http import quoted
 from skep.cli import tables
 from skep.cli.apply import report_changes, with_query, with_reason
-from skep.cli.output import Failure, did_you_mean, emit, plain, say, show, show_whole
+from skep.cli.output import Failure, did_you_mean, emit, plain, show, show_whole
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -29,8 +29,6 @@ def ls(client: Client, kind: str, form: str) -> None:
     views = client.get(f"/v1/{kind}s?fresh=true")
     columns = tables.WIDE if form == "wide" else tables.BY_KIND[kind]
     emit(views, form, lambda: show(tables.keys(views, columns), f"There are no {kind}s."))
-    if form == "wide" and kind == "group" and (machines := tables.members(views)).rows:
-        say("", *show(machines))
 
 
 def describe(client: Client, kind: str, name: str, form: str) -> None:

@@ -11,6 +11,7 @@ from skep.cli import tables
 from skep.cli.output import (
     Failure,
     NoServer,
+    Refusal,
     Table,
     age,
     did_you_mean,
@@ -48,7 +49,7 @@ def cluster_ls(client: Client, form: str) -> None:
     """
     views = client.get("/v1/clusters")
     nothing = "There are no clusters: add one with `skep serve --cluster NAME=URL`, or apply a group of managers."
-    emit(views, form, lambda: show(clusters(views, client.get("/v1/nodes")["nodes"]), nothing))
+    emit(views, form, lambda: show(clusters(views, _nodes(client)["nodes"]), nothing))
 
 
 def cluster_describe(client: Client, name: str, form: str) -> None:
@@ -64,14 +65,26 @@ def cluster_describe(client: Client, name: str, form: str) -> None:
         names = [view["name"] for view in views]
         hint = did_you_mean(name, names) or f"; known: {', '.join(names) or 'none'}"
         raise Failure(f"there is no cluster {name}{hint}")
-    emit(found[0], form, lambda: [*_description(found[0]), *_node_lines(client, found[0])])
+    cluster = found[0]
+    if cluster["kind"] == "swarm":
+        listed = _nodes(client, name)
+        cluster |= {"nodes": listed["nodes"], "nodesError": "; ".join(listed["errors"])}
+    emit(cluster, form, lambda: [*_description(cluster), *_node_lines(cluster)])
 
 
-def _node_lines(client: Client, cluster: View) -> list[str]:
-    if cluster["kind"] != "swarm":
+def _nodes(client: Client, cluster: str = "") -> View:
+    """List the nodes. A refusal, as from an older server, becomes an error in the list."""
+    try:
+        listed: View = client.get(f"/v1/nodes?cluster={quoted(cluster)}")
+    except Refusal as refusal:
+        return {"nodes": [], "errors": [f"cannot list the nodes: {refusal}"]}
+    return listed
+
+
+def _node_lines(cluster: View) -> list[str]:
+    if "nodes" not in cluster:
         return []
-    found = client.get(f"/v1/nodes?cluster={quoted(cluster['name'])}")
-    return ["", *(map(plain, found["errors"]) if found["errors"] else show(tables.nodes(found["nodes"])))]
+    return ["", plain(cluster["nodesError"])] if cluster["nodesError"] else ["", *show(tables.nodes(cluster["nodes"]))]
 
 
 RECOVER_S = 120.0
@@ -125,12 +138,12 @@ def clusters(views: list[View], nodes: list[View]) -> Table:
             view["kind"],
             ",".join(engine["endpoint"] for engine in view["engines"]),
             state_of(view),
-            ",".join(dict.fromkeys(engine["version"] for engine in view["engines"] if engine["version"])),
             _node_count([node["availability"] for node in nodes if node["cluster"] == view["name"]]),
+            ",".join(dict.fromkeys(engine["version"] for engine in view["engines"] if engine["version"])),
         )
         for view in views
     )
-    return Table(("NAME", "KIND", "ENDPOINTS", "STATE", "VERSION", "NODES"), rows)
+    return Table(("NAME", "KIND", "ENDPOINTS", "STATE", "NODES", "VERSION"), rows)
 
 
 def _node_count(availabilities: list[str]) -> str:

@@ -195,28 +195,24 @@ def _member_detail(member: View) -> str:
 
 def replicas(view: View) -> Table:
     """A line for each member, including missing ones, with its state, next action and last error."""
-    columns = ("SLOT", "MEMBER", "NODE", "ADDRESS", "STATE", "RESTARTS", "AGE", "NEXT", "ERROR")
+    machine = ("MACHINE",) if any(member.get("machine") for member in view["members"]) else ()
+    columns = ("SLOT", "MEMBER", "NODE", "ADDRESS", "STATE", "RESTARTS", "AGE", *machine, "NEXT", "ERROR")
     rows = tuple(
         (
             member["slot"],
             member["id"],
-            _node_and_machine(member),
-            member["address"] or member.get("nodeAddress", ""),
+            member["node"],
+            member["address"],
             _condition(member, view["kind"]),
             str(member["restarts"]),
             age(member["ageSeconds"] if member["id"] else -1),
+            *((member["machine"],) if machine else ()),
             _next(member, view),
             member["lastError"] or _trouble(member),
         )
         for member in view["members"]
     )
     return Table(columns, rows)
-
-
-def _node_and_machine(member: View) -> str:
-    """The node's hostname, followed by its machine's ID if that differs."""
-    node, machine = member["node"], member.get("machine", "")
-    return str(node) if machine in ("", node) else f"{node} ({machine})"
 
 
 def _trouble(member: View) -> str:
