@@ -15,7 +15,16 @@ from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.nodes import drain_of
-from skep.model.service_drain import is_moved, is_settled, is_updating, leaving, nodes_left, returned
+from skep.model.service_drain import (
+    halts_on_failure,
+    is_halted,
+    is_moved,
+    is_settled,
+    is_updating,
+    leaving,
+    nodes_left,
+    returned,
+)
 from skep.model.state import Phase
 from skep.ports import Advance, Clock, Clusters, Engine
 
@@ -124,11 +133,31 @@ class Moves:
         found = [s for s in await manager.services() if s.id in of and is_moved(s, of[s.id])]
         return [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
 
-    async def begin(self, node: Node) -> None:
-        """Add a constraint that keeps the services off the node."""
+    async def begin(self, node: Node, *, halt: bool = False) -> None:
+        """Add a constraint that keeps the services off the node. With `halt`, a failed replacement pauses its move."""
+
+        def constrained(spec: JsonObject) -> JsonObject:
+            is_current = node.id in nodes_left(spec) and halts_on_failure(spec) == halt
+            return spec if is_current else leaving(spec, [node.id], halt=halt)
+
         self._began_s = self._clock.monotonic_s()
         for service in await self.candidates(node):
-            await self._change(service, lambda spec: spec if node.id in nodes_left(spec) else leaving(spec, [node.id]))
+            await self._change(service, constrained)
+
+    async def failure(self, node: Node) -> str:
+        """Describe a failed replacement that has halted a move, or return ""."""
+        manager = await self._manager()
+        halted = next((s for s in await manager.services() if is_halted(s) and node.id in nodes_left(s.spec)), None)
+        if halted is None:
+            return ""
+        exited = [t for t in await manager.tasks({"service": [halted.id]}) if t.state in EXITED_STATES]
+        errors = [t.error for t in sorted(exited, key=lambda t: t.since_s) if t.since_s >= halted.update_began_s]
+        error = next(filter(None, errors), halted.update_message)
+        return f"a replica of {halted.name} failed on its new node ({error})"
+
+    async def left_behind(self, node: Node) -> list[str]:
+        """Name the movable services that run on the node and are not leaving it, such as after an outside update."""
+        return [s.name for s in await self._movable_services(node) if node.id not in nodes_left(s.spec)]
 
     async def has_begun(self, node: Node) -> bool:
         """Whether any service is kept off the node."""

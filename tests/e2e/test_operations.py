@@ -1,5 +1,8 @@
 """Day-to-day commands on a Swarm of three nodes. The tests share the Swarm, and each leaves it as it found it."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 import pytest
 
 from tests.cli.terminal import ENTER, ESC, Terminal
@@ -8,6 +11,7 @@ from tests.e2e.log_follower import applied, spec
 from tests.e2e.machine import ask, docker
 from tests.e2e.skep import SKEP
 from tests.e2e.specs import QUICKSTART_CENSUS, quickstart
+from tests.e2e.test_exec import serving
 from tests.e2e.test_rollout import traffic
 from tests.e2e.waiting import eventually
 from tests.e2e.watch import TaskWatch
@@ -150,18 +154,63 @@ def test_a_drain_keeps_to_max_unavailable_and_can_be_cancelled(swarm: World) -> 
         skep.run("workload", "rm", "paced", "--wait")
 
 
+def flagged_workload(name: str, **updating: object) -> str:
+    """Six replicas. A new one exits if its node has the flag `crash`, and waits while the node has the flag `hold`."""
+    script = "[ -e /node/crash ] && exit 3; while [ -e /node/hold ]; do sleep 1; done; touch /ready; sleep 3600"
+    check = {"Test": "test -e /ready", "Interval": "3s", "StartPeriod": "1h"}
+    return spec(name, script, 6, Mounts=["/etc:/node:ro"], HealthCheck=check, Updating=updating)
+
+
+@contextmanager
+def flag(swarm: World, name: str) -> Iterator[None]:
+    machines = [node["machine"] for node in swarm.skep.read("node", "ls")]
+    try:
+        for machine in machines:
+            swarm.skep.engine.docker("exec", machine, "touch", f"/etc/{name}")
+        yield
+    finally:
+        for machine in machines:
+            swarm.skep.engine.docker("exec", machine, "rm", "-f", f"/etc/{name}")
+
+
+@pytest.mark.slow
+def test_a_swarm_from_the_settings_is_drained_unless_replacements_crash(swarm: World) -> None:
+    with (
+        serving(swarm.skep.engine, f"unix://{swarm.manager()}") as skep,
+        applied(skep, flagged_workload("frail", MaxSurge=0, MaxUnavailable=1)),
+    ):
+        skep.run("wait", "frail")
+        node = busiest_node(swarm, "frail")
+        try:
+            with TaskWatch(swarm.manager(), "frail") as frail:
+                with flag(swarm, "crash"):
+                    failed = skep.call("drain", node)
+                assert "frail failed on its new node (task: non-zero exit (3)" in failed.stderr
+                assert (failed.returncode, has_traces_of_a_drain(swarm, node)) == (1, False)
+                skep.await_converged()
+                skep.run("drain", node)
+            assert frail.least == 5
+            assert node not in nodes_of(swarm, "frail")
+            skep.await_converged()
+        finally:
+            docker(swarm.manager(), "node", "update", "--availability=active", node)
+        eventually(lambda: has_traces_of_a_drain(swarm, node), False)
+
+
 @pytest.mark.slow
 def test_a_drain_that_gets_stuck_is_cancelled_and_stops_no_replica(swarm: World) -> None:
+    """The first replacement is held until the other nodes are paused, so the second one finds no node."""
     skep = swarm.skep
-    skep.apply("{Name: stuck, Image: 'skep/web:1', Count: 6, Updating: {MaxSurge: 1, MinReady: 10s}}")
+    skep.apply(flagged_workload("stuck", MaxSurge=1))
     node = busiest_node(swarm, "stuck")
     others = {one["Hostname"] for one in swarm.nodes()} - {node}
     try:
         with TaskWatch(swarm.manager(), "stuck") as stuck:
-            skep.run("drain", node, "--detach")
-            eventually(lambda: "skep.leaving" in swarm.services()["stuck"]["Spec"]["Labels"], True)
-            for other in others:
-                docker(swarm.manager(), "node", "update", "--availability=pause", other)
+            with flag(swarm, "hold"):
+                skep.run("drain", node, "--detach")
+                eventually(lambda: "skep.leaving" in swarm.services()["stuck"]["Spec"]["Labels"], True)
+                for other in others:
+                    docker(swarm.manager(), "node", "update", "--availability=pause", other)
             eventually(lambda: "could not move" in skep.run("logs", "cluster/managers"), True)
             skep.run("wait", "stuck", "web")
         assert stuck.least == 6

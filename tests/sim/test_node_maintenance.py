@@ -2,13 +2,14 @@
 
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
-from skep.controller.control_plane import ControlPlane
+from skep.controller.control_plane import ControlPlane, Options
 from skep.model.engine import StaticCluster
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.service_drain import nodes_left
+from skep.model.service_drain import nodes_left, returned
 from skep.model.spec import Key
 from skep.model.views import NodeView
 from tests.fakes.kernel import Observer
@@ -305,5 +306,214 @@ def test_plain_engines_and_unreachable_clusters_are_explained() -> None:
             assert (len(listed.nodes), len(listed.errors)) == (1, 1)
             with pytest.raises(UnavailableError, match="add --cluster prod"):
                 await core.drain("10.9.5.1", "", "ada")
+
+    run(main)
+
+
+# --- Drains that cannot finish
+
+
+@pytest.fixture
+def short_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.sim.controller.Options", partial(Options, drain_wait_s=30.0))
+
+
+def on_prod(body: Callable[[Simulation, NodeView], Awaitable[None]], count: int = 9, **updating: object) -> None:
+    """Run `body` with one of the three nodes of a Swarm from the settings. It starts its own controllers."""
+
+    async def main() -> None:
+        sim = simulation(seed=1)
+        await found(sim, "10.9.5.1", "10.9.5.2", "10.9.5.3")
+        async with sim.running() as core:
+            await sim.apply({**workload(count=count), "Updating": updating})
+            await settled(sim, count, 300)
+            node = (await core.nodes()).nodes[1]
+        await body(sim, node)
+        assert_nothing_left(sim)
+        assert not sim.world.violations, sim.world.violations[0]
+
+    run(main)
+
+
+@pytest.mark.parametrize(("count", "surge", "down_s"), [(9, 0, 0), (9, 0, 60), (9, 1, 0), (3, 1, 0)])
+def test_a_crashing_replacement_cancels_the_drain(count: int, surge: int, down_s: float) -> None:
+    async def body(sim: Simulation, node: NodeView) -> None:
+        async with sim.running() as core:
+            sim.world.watch(keeps(sim.world, "web", count - 1))
+            sim.world.mark_bad("web:1")
+            await core.drain(node.name, "", "ada")
+            await sim.until(lambda _: bool(avoided(sim)), 10)
+        await sim.clock.sleep(down_s)
+        async with sim.running() as core:
+            now = await outcome(sim, core, node)
+            assert now.availability == "active"
+            assert len({task.slot for task in sim.world.swarms()[0].services.tasks() if task.state == "failed"}) == 1
+            assert "failed on its new node (task: non-zero exit (1))" in now.detail
+            sim.world.swarms()[0].services.bad_images.clear()
+            await settled(sim, count, 600)
+            assert "RevisionFailed" not in {event.reason for event in await core.events(0, 0, "workload/web")}
+
+    on_prod(body, count, MaxSurge=surge, MaxUnavailable=1)
+
+
+@pytest.mark.usefixtures("short_timeout")
+def test_force_drains_a_node_although_replacements_crash() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.mark_bad("web:1")
+        await core.drain(node.name, "", "ada")
+        await sim.until(lambda _: bool(avoided(sim)), 10)
+        await drain(sim, core, node, force=True)
+
+    on_a_swarm(body)
+
+
+@pytest.mark.usefixtures("short_timeout")
+def test_a_slow_drain_continues_while_replicas_move() -> None:
+    async def body(sim: Simulation, node: NodeView) -> None:
+        async with sim.running() as core:
+            sim.world.watch(keeps(sim.world, "web", 9))
+            await drain(sim, core, node)
+
+    on_prod(body, MaxSurge=1, MaxUnavailable=0, MinReady="20s")
+
+
+@pytest.mark.usefixtures("short_timeout")
+def test_a_container_that_never_stops_does_not_block_releases() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.kernel.timings = replace(sim.world.kernel.timings, task_stop_s=1e6)
+        await drain(sim, core, node)
+        assert "containers were still stopping" in (await current(core, node)).detail
+        await sim.apply(workload(count=9, image="web:2"))
+        await sim.until(lambda _: image(sim) == "web:2", 100)
+
+    on_a_swarm(body)
+
+
+@pytest.mark.parametrize(("force", "availability"), [(False, "active"), (True, "drained")])
+@pytest.mark.usefixtures("short_timeout")
+def test_a_drain_does_not_wait_for_ever_for_a_group(
+    monkeypatch: pytest.MonkeyPatch, force: bool, availability: str
+) -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        monkeypatch.setattr("skep.controller.reconciler.is_awaited", lambda *_: True)
+        await core.drain(node.name, "", "ada", force=force)
+        assert (await outcome(sim, core, node)).availability == availability
+
+    on_a_swarm(body)
+
+
+# --- Other changes during and after a drain
+
+
+@pytest.mark.parametrize("availability", ["active", "pause"])
+def test_a_drain_that_docker_has_ended_is_forgotten(availability: str) -> None:
+    async def body(sim: Simulation, node: NodeView) -> None:
+        async with sim.running() as core:
+            await drain(sim, core, node)
+        async with sim.running() as core:
+            for step in (availability, "drain"):
+                await sim.clock.sleep(2)
+                docker_node_update(sim, node, step)
+                for machine in sim.world.machines.values():
+                    machine.host.emit("node", "update", node.id)
+            assert await current(core, node) == replace(node, availability="drained")
+        assert not await sim.store.list("drained/")
+
+    on_prod(body)
+
+
+def test_a_drain_can_be_continued_after_the_state_is_lost() -> None:
+    async def body(sim: Simulation, node: NodeView) -> None:
+        sim.world.watch(keeps(sim.world, "web", 9))
+        async with sim.running() as core:
+            await core.drain(node.name, "", "ada")
+            await sim.clock.sleep(2)
+        sim.store = type(sim.store)()
+        async with sim.running() as core:
+            assert "run `skep drain` again" in (await current(core, node)).detail
+            await sim.apply(workload(count=9))
+            await drain(sim, core, node)
+            await settled(sim, 9, 200)
+
+    on_prod(body)
+
+
+def test_a_drain_is_cancelled_if_its_constraint_is_removed() -> None:
+    """`docker service rollback` does that, and so does `skep activate` on another server."""
+
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.watch(keeps(sim.world, "web", 9))
+        await core.drain(node.name, "", "ada")
+        await sim.clock.sleep(3)
+        services = sim.world.swarms()[0].services
+        services.update("web", services.named("web").version, returned(services.named("web").spec, [node.id]))
+        assert (await outcome(sim, core, node)).availability == "active"
+
+    on_a_swarm(body)
+
+
+def test_releases_and_growth_continue_while_a_drained_machine_is_down() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await drain(sim, core, node)
+        sim.world.sicken(sim.world.machines[node.machine])
+        await sim.clock.sleep(40)
+        await sim.apply(workers(3), workload(count=9, image="web:2"))
+        await sim.until(lambda _: image(sim) == "web:2" and len(sim.world.group("workers")) == 3, 400)
+        assert node.machine in sim.world.machines
+
+    on_a_swarm(body)
+
+
+def test_managers_scale_down_with_their_quorum_while_one_is_drained_and_down() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        manager = next(one for one in (await core.nodes()).nodes if one.logical_id == "10.9.0.14")
+        await drain(sim, core, manager)
+        sim.world.sicken(sim.world.machines[manager.machine])
+        await sim.clock.sleep(40)
+        await sim.apply(managers(3))
+        await settled(sim, 9, 600)
+        assert manager.machine not in sim.world.machines
+
+    on_a_swarm(body, managers(5))
+
+
+def test_a_workload_can_be_scaled_during_a_drain() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        sim.world.watch(keeps(sim.world, "web", 9))
+        await core.drain(node.name, "", "ada")
+        await sim.clock.sleep(1)
+        await sim.apply(workload(count=10))
+        service = sim.world.swarms()[0].services.named("web")
+        await sim.until(lambda _: service.replicas == 10, 3)
+        assert (avoided(sim), service.config("FailureAction", "")) == ({node.id}, "pause")
+        assert (await outcome(sim, core, node)).availability == "drained"
+
+    on_a_swarm(body)
+
+
+def test_a_machine_that_vanishes_during_its_drain_is_replaced() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await core.drain(node.name, "", "ada")
+        await sim.clock.sleep(2)
+        sim.world.vanish(sim.world.machines[node.machine])
+        await sim.apply(workload(count=9, image="web:2"))
+        await settled(sim, 9, 300)
+        assert [one.availability for one in (await core.nodes()).nodes] == ["active"] * 3
+
+    on_a_swarm(body)
+
+
+def test_a_cluster_can_be_deleted_during_a_drain() -> None:
+    async def main() -> None:
+        sim, specs = simulation(seed=1), (managers(), workers(2), workload(count=9))
+        async with sim.running() as core:
+            await sim.apply(*specs)
+            await settled(sim, 9, 200)
+            await core.drain("10.9.0.10", "", "ada")
+            await sim.clock.sleep(2)
+            await sim.delete(*specs)
+            await sim.until(lambda views: not views, 120)
+            await sim.clock.sleep(5)
+            assert not [*await sim.store.list("draining/"), *await sim.store.list("drained/")]
 
     run(main)

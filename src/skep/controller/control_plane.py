@@ -168,6 +168,7 @@ class ControlPlane:
         self._drain_queue = DrainQueue(
             world.store, world.clusters, self._event_log, world.clock, world.rng, self._drain_scope
         )
+        world.wakeups.listeners.append(self._drain_queue.cluster_changed)
         self._nodes = Nodes(
             world.clusters, world.static, self._drain_queue, self._groups_on, self.standing, world.clock
         )
@@ -187,14 +188,14 @@ class ControlPlane:
         records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
         keys = [document.key for document in await self._catalog.list()]
         await records.recall(set(keys))
-        draining = await self._drain_queue.unfinished()
+        drain_marks = await self._drain_queue.marks()
         self._records = records
         try:
             async with asyncio.TaskGroup() as group:
                 self._start_workers(group, records)
                 if self._options.overview:
                     group.create_task(self._monitor.run(keys), name="overview")
-                self._drain_queue.start(group, term, self._reconciler(Kind.GROUP).drains, draining)
+                self._drain_queue.start(group, term, self._reconciler(Kind.GROUP).drains, drain_marks)
                 self.ready.set()
         finally:
             self.ready.clear()

@@ -5,7 +5,6 @@ clusters with unfinished drains, so that a restarted server resumes them before 
 """
 
 import asyncio
-import math
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
@@ -21,7 +20,7 @@ from skep.controller.repository import EventLog
 from skep.controller.revisions import attribution
 from skep.model.engine import Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError
-from skep.model.nodes import DRAIN_LABEL, Availability, Drain, availability_of, drain_of, labels_with
+from skep.model.nodes import DRAIN_LABEL, Availability, Drain, availability_of, drain_of, has_stale_label, labels_with
 from skep.model.service_drain import nodes_left
 from skep.model.views import DrainEffectView
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, pending_replicas
@@ -32,6 +31,15 @@ log = structlog.get_logger()
 
 MARK = "draining/"
 """Store prefix for the clusters with unfinished drains."""
+
+LABEL_MARK = "drained/"
+"""Store prefix for the clusters in which a node has a drain label."""
+
+LABEL_RESYNC_S = 30.0
+"""Longest time between two checks for stale drain labels. Node events trigger a check at once."""
+
+MONITOR_S = 5.0
+"""How long the last replacements must run before the node is drained."""
 
 RETRY_S = 2.0
 """Delay before a drain continues after an error."""
@@ -59,17 +67,26 @@ class DrainQueue:
         self._clock, self._rng, self._scope = clock, rng, scope
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._current: dict[str, _Attempt] = {}
+        self._nodes_changed: dict[str, asyncio.Event] = {}
         self._failures: dict[str, tuple[str, str]] = {}
         """By node ID: the availability in which a failed drain left the node, and the message."""
 
-    async def unfinished(self) -> list[str]:
-        """Return the clusters whose drains were interrupted."""
-        return [stored.key.removeprefix(MARK) for stored in await self._store.list(MARK)]
+    async def marks(self) -> list[str]:
+        """Return the stored marks, for `start`."""
+        return [stored.key for prefix in (MARK, LABEL_MARK) for stored in await self._store.list(prefix)]
 
-    def start(self, tasks: asyncio.TaskGroup, term: int, budget: Drains, unfinished: Iterable[str]) -> None:
+    def start(self, tasks: asyncio.TaskGroup, term: int, budget: Drains, marks: Iterable[str]) -> None:
         self._tasks, self._term, self._budget = tasks, term, budget
-        for cluster in unfinished:
-            self._start_worker(cluster)
+        self._nodes_changed.clear()
+        for mark in marks:
+            if mark.startswith(MARK):
+                self._start_worker(mark.removeprefix(MARK))
+            else:
+                self._start_label_watch(mark.removeprefix(LABEL_MARK))
+
+    def cluster_changed(self, cluster: str) -> None:
+        if cluster in self._nodes_changed:
+            self._nodes_changed[cluster].set()
 
     def _is_busy(self, cluster: str) -> bool:
         return cluster in self._budget.requested
@@ -100,7 +117,9 @@ class DrainQueue:
                     "To drain it anyway, use --force"
                 )
             await self._mark(cluster)
+            await self._store.put(LABEL_MARK + cluster, b"{}", term=self._term)
             self._start_worker(cluster)
+            self._start_label_watch(cluster)
             self._failures.pop(node.id, None)
             await steps.update(
                 node,
@@ -133,6 +152,46 @@ class DrainQueue:
             availability="active",
             labels=lambda now: labels_with(now, None),
         )
+
+    # --- Stale labels
+
+    def _start_label_watch(self, cluster: str) -> None:
+        if cluster not in self._nodes_changed:
+            self._nodes_changed[cluster] = asyncio.Event()
+            self._tasks.create_task(self._watch_labels(cluster), name=f"drain labels of {cluster}")
+
+    async def _watch_labels(self, cluster: str) -> None:
+        """Remove the labels that `docker node update` has overruled, so that a later drain does not revive them."""
+        changed = self._nodes_changed[cluster]
+        while True:
+            changed.clear()
+            try:
+                if not await self._sweep_labels(cluster):
+                    return
+            except StaleTermError:
+                raise
+            except Exception as error:
+                log.debug("cannot check drain labels", cluster=cluster, error=str(error))
+            await self._clock.sleep(POLL_S)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(LABEL_RESYNC_S):
+                    await changed.wait()
+
+    async def _sweep_labels(self, cluster: str) -> bool:
+        """Remove the stale labels, and return whether any label remains. If none does, clear the cluster's mark."""
+        steps = self._steps(cluster)
+        async with self._locks[cluster]:
+            nodes = await (await steps.manager()).nodes() if cluster in self._clusters.standing() else ()
+            for node in filter(has_stale_label, nodes):
+                await steps.update(
+                    node, lambda now: not has_stale_label(now), labels=lambda now: labels_with(now, None)
+                )
+                self._failures.pop(node.id, None)
+            if any(map(drain_of, nodes)):
+                return True
+            await self._store.delete(LABEL_MARK + cluster, term=self._term)
+            del self._nodes_changed[cluster]
+            return False
 
     # --- The worker of a cluster
 
@@ -206,8 +265,7 @@ class DrainQueue:
 
     async def _finish(self, cluster: str, attempt: "_Attempt", timeout_s: float) -> None:
         text = f"was drained {attribution(attempt.drain.who, attempt.drain.why)}"
-        if missing := await attempt.empty(timeout_s):
-            failure = f"{', '.join(missing)} had not started elsewhere when the drain ended"
+        if failure := await attempt.empty(timeout_s):
             self._failures[attempt.node.id] = ("drain", failure)
             text += f"; {failure}"
         await attempt.record_done()
@@ -257,37 +315,69 @@ class _Attempt:
             self.progress = "" if ready else "waiting for a rollout or for replicas that are starting"
             return ready
 
-        async def has_moved() -> bool:
-            remaining = await moves.remaining(node)
-            self.progress = f"moving {', '.join(remaining)}" if remaining else ""
-            return not remaining or await moves.is_over(node)
-
         limit_s = timeout_s * MOVES_SHARE if force else timeout_s
         if not await moves.has_begun(node):
-            await self._wait(has_turn, math.inf)
+            if not await self._wait(has_turn, timeout_s) and not force:
+                return f"machines were still leaving or joining the Swarm after {timeout_s:.0f} s"
             if not await self._wait(may_begin, limit_s) and not force:
                 return f"a rollout was still in progress after {limit_s:.0f} s"
             if not force and (obstacle := harm(await effects_on(await self._steps.manager(), node))):
                 return obstacle
         async with self._lock:
             await self.check()
-            await moves.begin(node)
-        await self._wait(has_moved, limit_s)
-        stuck = [] if force else await moves.remaining(node)
-        return f"could not move {', '.join(stuck)}" if stuck else ""
+            await moves.begin(node, halt=not force)
+        stuck = await self._await_moves(limit_s)
+        if force:
+            return ""
+        if not stuck and await moves.has_begun(node):
+            await self._monitor_replacements(timeout_s)
+        stuck += await moves.left_behind(node)
+        return await moves.failure(node) or (f"could not move {', '.join(stuck)}" if stuck else "")
 
-    async def empty(self, timeout_s: float) -> list[str]:
-        """Let the Swarm stop the remaining tasks, and wait for their replacements. Name those that did not start."""
+    async def _await_moves(self, timeout_s: float) -> list[str]:
+        """Name the replicas that did not move. Without `force`, each replica that moves restarts the timeout."""
+        node, moves = self.node, self._steps.moves
+        remaining, since_s = await moves.remaining(node), self._clock.monotonic_s()
+        fewest = len(remaining)
+        while remaining and self._clock.monotonic_s() - since_s < timeout_s:
+            self.progress = f"moving {', '.join(remaining)}"
+            await self._clock.sleep(POLL_S)
+            await self.check()
+            if await self._has_failed() or await moves.is_over(node):
+                return await moves.remaining(node)
+            remaining = await moves.remaining(node)
+            if len(remaining) < fewest and not self.drain.force:
+                fewest, since_s = len(remaining), self._clock.monotonic_s()
+        return remaining
+
+    async def _monitor_replacements(self, timeout_s: float) -> None:
+        """Wait until the last replacements have run for MONITOR_S, or one has failed."""
+        have_started = self._steps.replacement_check(self._slots)
+
+        async def is_decided() -> bool:
+            return await self._has_failed() or await have_started()
+
+        self.progress = "checking that the replacements keep running"
+        await self._wait(is_decided, timeout_s)
+        await self._wait(self._has_failed, MONITOR_S)
+
+    async def _has_failed(self) -> bool:
+        return not self.drain.force and bool(await self._steps.moves.failure(self.node))
+
+    async def empty(self, timeout_s: float) -> str:
+        """Let the Swarm stop the remaining tasks, and wait for their replacements. Describe a timeout, or return ""."""
         node, steps = self.node, self._steps
         await steps.update(node, lambda now: self._unchanged(now).availability == "drain", availability="drain")
         self.progress = "waiting for the remaining containers to stop"
-        await self._wait(lambda: steps.is_empty(node), math.inf)
+        if not await self._wait(lambda: steps.is_empty(node), timeout_s):
+            return f"containers were still stopping after {timeout_s:.0f} s"
         self.progress = "waiting for the replacements to start"
         await self._wait(steps.replacement_check(self._slots), timeout_s)
         manager = await steps.manager()
         pending = await pending_replicas(manager, self._slots)
         names = {service.id: service.name for service in await manager.services()}
-        return [f"{names[slot.service]}.{slot.number}" for slot in pending.all if slot.service in names]
+        missing = ", ".join(f"{names[slot.service]}.{slot.number}" for slot in pending.all if slot.service in names)
+        return f"{missing} had not started elsewhere when the drain ended" if missing else ""
 
     async def record_done(self) -> None:
         node, steps = self.node, self._steps

@@ -33,7 +33,7 @@ from skep.model.errors import (
 )
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
-from skep.model.service_drain import UNDONE_LABEL, leaving, nodes_left, returned
+from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, is_halted, leaving, nodes_left, returned
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record, Role
 from skep.planner import service_adoption, service_spec
@@ -438,7 +438,8 @@ class ServiceActuator:
         workload = self._workload
         found = await self._find(engine, workload)
         if found is not None:
-            found = replace(found, spec=returned(found.spec, await _drained(engine, found)))
+            state = "updating" if is_halted(found) else found.update_state  # a halted move is not a failed release
+            found = replace(found, spec=returned(found.spec, await _drained(engine, found)), update_state=state)
         tasks = await engine.tasks({"service": [found.id]}) if found else ()
         needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
         nodes = await engine.nodes() if needs_nodes else ()
@@ -728,7 +729,8 @@ class ServiceActuator:
             is_same = not any(path.startswith("TaskTemplate") for path in changed)
             tasks = await engine.tasks({"service": [found.id]})
             is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
-            sent = leaving(_merged_with_live(own.spec, spec, is_forced, self._served(found, tasks)), drained)
+            merged = _merged_with_live(own.spec, spec, is_forced, self._served(found, tasks))
+            sent = leaving(merged, drained, halt=halts_on_failure(found.spec))
             await advance(Phase.BEGUN)
             try:
                 await self._send(found, sent, advance)

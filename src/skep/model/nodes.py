@@ -77,6 +77,11 @@ def drain_of(node: Node) -> Drain | None:
     return None
 
 
+def has_stale_label(node: Node) -> bool:
+    """Whether the node has a drain label that `drain_of` ignores."""
+    return DRAIN_LABEL in node.labels and drain_of(node) is None
+
+
 def labels_with(node: Node, drain: Drain | None) -> Mapping[str, str]:
     """Return the node's labels with this drain recorded, or with none."""
     others = {name: value for name, value in node.labels.items() if name != DRAIN_LABEL}

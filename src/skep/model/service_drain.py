@@ -22,6 +22,12 @@ UNDONE_LABEL = "skep.undone"
 PAUSE_NS = 5_000_000_000
 """As long as a Swarm watches a new task."""
 
+HALT_DELAY_NS = 1_000_000_000
+"""Shortest delay in a move that halts on failure. Without one, Swarm may stop the next replica before it halts."""
+
+HALT_MONITOR_NS = 600_000_000_000
+"""In such a move, a replacement that fails within this time halts it."""
+
 _MOVABLE = ("", "completed")
 """States of a service's last update after which its tasks are as its spec says. An update that was stopped or undone
 would be carried on, and nobody could tell any more that it was."""
@@ -83,14 +89,30 @@ def nodes_left(spec: JsonObject) -> frozenset[str]:
     )
 
 
-def leaving(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
-    """The spec that keeps its replicas off these nodes too; as it is where there are none. What fails on its way stops
-    nothing: the drain would stop the replicas anyway."""
+def halts_on_failure(spec: JsonObject) -> bool:
+    """Whether the service is leaving a node, and Swarm pauses that move if a replacement fails."""
+    return bool(nodes_left(spec)) and object_at(spec, "UpdateConfig").get("FailureAction") == "pause"
+
+
+def is_halted(service: Service) -> bool:
+    """Whether a failed replacement has paused the service's move."""
+    return service.update_state == "paused" and halts_on_failure(service.spec)
+
+
+def leaving(spec: JsonObject, nodes: Collection[str], *, halt: bool = False) -> JsonObject:
+    """Return the spec that also keeps its replicas off these nodes.
+
+    With `halt`, a failed replacement pauses the move. That helps only if the drain can be cancelled.
+    """
     if not nodes:
         return spec
     every = sorted(nodes_left(spec).union(nodes))
     own = _told(spec).get("UpdateConfig", spec.get("UpdateConfig"))
     update = {**_slowly(spec, _pace(spec)), "FailureAction": "continue"}
+    if halt:
+        delay_ns = update.get("Delay")
+        update["Delay"] = max(delay_ns if isinstance(delay_ns, int) else 0, HALT_DELAY_NS)
+        update |= {"FailureAction": "pause", "MaxFailureRatio": 0, "Monitor": HALT_MONITOR_NS}
     told = json.dumps({"Nodes": every, "UpdateConfig": own}, sort_keys=True)
     labels = {**object_at(spec, "Labels"), LEAVING_LABEL: told}
     return {**_constrained(spec, add=every), "UpdateConfig": update, "Labels": labels}
@@ -111,7 +133,8 @@ def returned(spec: JsonObject, nodes: Collection[str]) -> JsonObject:
         return spec
     bare = _constrained(spec, remove=[*gone, *left])
     labels = {name: value for name, value in object_at(spec, "Labels").items() if name != LEAVING_LABEL}
-    return leaving({**bare, "UpdateConfig": _told(spec).get("UpdateConfig"), "Labels": labels}, left)
+    own = {**bare, "UpdateConfig": _told(spec).get("UpdateConfig"), "Labels": labels}
+    return leaving(own, left, halt=halts_on_failure(spec))
 
 
 def _constrained(spec: JsonObject, add: Iterable[str] = (), remove: Iterable[str] = ()) -> JsonObject:
