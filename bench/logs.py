@@ -48,14 +48,14 @@ def follow(world: World, command: Command, server: int, seconds: int) -> bool:
         (container,) = world.containers()["flood"]
         docker(world.holder(container), "exec", container, "touch", "/go")
         began_s = time.monotonic()
-        while steady.last_number() < total and time.monotonic() - began_s < 3 * seconds:
+        while steady.last_number() < total and time.monotonic() - began_s < 10 * seconds:
             time.sleep(0.1)
             for name, pid in pids.items():
                 memory[name].append(memory_mib(pid))
         print(f"  follow: {len(steady.lines)} of {total} lines in {time.monotonic() - began_s:.1f} s")
         stalled.reading.set()
         with suppress(AssertionError):
-            eventually(stalled.last_number, total, within_s=GIVE_UP_S)
+            eventually(stalled.last_number, total, within_s=10 * seconds)
         print(f"  after the stall: {len(stalled.lines)} lines")
         for name, samples in memory.items():
             print(f"  memory of the {name}: {samples[0]:.0f} MiB, at most {max(samples):.0f} MiB")
