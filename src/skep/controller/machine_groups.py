@@ -16,7 +16,7 @@ from skep.controller.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
-from skep.model.nodes import NodeSummary
+from skep.model.nodes import MachineNode
 from skep.model.spec import GroupSpec, Key, Spec
 from skep.model.state import (
     EVERYTHING,
@@ -90,7 +90,7 @@ class GroupCache:
         self.patience_s = PATIENCE_S
         self.stopped: frozenset[str] = frozenset()
         """The machines that were stopped at the last observation."""
-        self._nodes: dict[str, NodeSummary] = {}
+        self._nodes: dict[str, MachineNode] = {}
         self._properties = NULL
         self._healths: dict[str, tuple[float, MemberHealth]] = {}
         self._not_ready, self._refused_s = "", 0.0

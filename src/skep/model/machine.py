@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from types import MappingProxyType
 
 from skep.model.json import NULL, RawJson
-from skep.model.nodes import NodeSummary
+from skep.model.nodes import MachineNode
 from skep.model.state import Health, Life, Role
 
 NO_TAGS: Mapping[str, str] = MappingProxyType({})
@@ -57,7 +57,7 @@ class MemberHealth:
     leader: bool = False
     detail: str = ""
     dropped: bool = False
-    node: NodeSummary | None = None
+    node: MachineNode | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -35,8 +35,8 @@ class Drain:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeSummary:
-    """A node as users see it. `drain` is None unless the node was drained with `skep drain`."""
+class MachineNode:
+    """The Swarm node of a machine. `drain` is None unless the node was drained with `skep drain`."""
 
     id: str
     hostname: str
@@ -45,9 +45,9 @@ class NodeSummary:
     drain: Drain | None = None
 
 
-def summary_of(node: Node) -> NodeSummary:
+def summary_of(node: Node) -> MachineNode:
     """Omit the fields that change often, so that an idle group needs no new plan."""
-    return NodeSummary(node.id, node.hostname, address_of(node), availability_of(node), drain_of(node))
+    return MachineNode(node.id, node.hostname, address_of(node), availability_of(node), drain_of(node))
 
 
 def address_of(node: Node) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.nodes import NodeSummary
+from skep.model.nodes import MachineNode
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.spec import Key
 
@@ -93,7 +93,7 @@ class Member:
     trouble: NoteKind | None = None
     votes: bool = True
     canary: Literal["", "needed", "started"] = ""
-    node: NodeSummary | None = None
+    node: MachineNode | None = None
 
     @property
     def healthy(self) -> bool:
