@@ -163,6 +163,15 @@ def test_new_urgent_problems_are_visible_on_an_unattended_screen() -> None:
     assert "Needs you  ▲ urgent0" in user.text
 
 
+@pytest.mark.parametrize(("kind", "name"), [("group", "workers"), ("workload", "api")])
+def test_a_problem_that_a_lost_machine_explains_is_not_resolved(kind: str, name: str) -> None:
+    repair = replace(PROBLEMS[0], id=f"{kind}/{name}", kind=kind, subject=name, name=name)
+    user = User(replace(troubled(), problems=(repair,)))
+    user.receive(change(problems=(PROBLEMS[1],), removed=RemovedItems(problems=(repair.id,))))
+    assert "machine lost" in user.text
+    assert "resolved" not in user.text
+
+
 def test_a_resolved_problem_stays_for_twenty_seconds() -> None:
     user = User(troubled())
     user.receive(change(removed=RemovedItems(problems=(PROBLEMS[0].id,))))

@@ -85,12 +85,26 @@ class Overview:
 
     def _update_problems(self, changed: list[Item], removed: Iterable[str], now_s: float) -> None:
         resolved = [self.problems[id] | {"resolvedSeconds": now_s} for id in removed if id in self.problems]
-        shown = [one for one in _merged(self.problems, resolved + changed, ()).values() if is_shown(one, now_s)]
+        problems = _merged(self.problems, resolved + changed, ()).values()
+        covered = {id for one in problems for id in self._covered_by(one)} if resolved else set()
+        replaced = covered & {one["id"] for one in resolved}
+        shown = [one for one in problems if is_shown(one, now_s) and one["id"] not in replaced]
         shown.sort(key=lambda one: (ATTENTIONS.index(one["attention"]), one["sinceSeconds"], one["id"]))
         self.problems = {one["id"]: one for one in shown}
         self.attention = {
             subject: problem["attention"] for problem in reversed(self.unresolved()) for subject in _subjects(problem)
         }
+
+    def _covered_by(self, problem: Item) -> list[str]:
+        """The IDs of the problems that this wider one replaces. Their removal does not mean that they are resolved."""
+        if problem["kind"] == "workload" or "resolvedSeconds" in problem:
+            return []
+        failed = () if problem["attention"] == "on-purpose" else problem["nodes"]
+        return [
+            *(f"workload/{name}" for name in problem["services"]),
+            *(f"node/{id}" for id in failed),
+            *(f"group/{self.nodes[id]['group']}" for id in failed if id in self.nodes),
+        ]
 
     def unresolved(self) -> list[Item]:
         return [one for one in self.problems.values() if "resolvedSeconds" not in one]
