@@ -33,6 +33,12 @@ def test_a_problem_that_a_wider_one_covers_is_not_resolved() -> None:
     assert [event.split()[1] for event in events([[LOST]] * 20 + [[outage]] * 20)] == ["UnderWay", "UnderWay"]
 
 
+def test_a_group_is_not_resolved_while_its_machine_is_down() -> None:
+    group = replace(STUCK, id="group/workers", kind="group", name="workers", reason="Repairing")
+    machine = replace(LOST, nodes=("1",))
+    assert [event.split()[1] for event in events([[group]] * 20 + [[machine]] * 20)] == ["NeedsYou", "UnderWay"]
+
+
 def test_many_problems_are_summarised() -> None:
     many = [replace(LOST, id=str(number)) for number in range(1000)]
     found = events([many] * 10)

@@ -185,8 +185,8 @@ def test_a_removed_node_stays_a_problem_until_recovery(symptoms: list[Symptom], 
 
 
 def test_an_outage_explains_its_managers_groups_and_services() -> None:
-    manager = replace(node("down", Life.STOPPED, role="manager"), step=Step("skep restarts n1"))
+    manager = replace(node("down", Life.STOPPED, role="manager"), step=Step("skep restarts it"))
     causes = Causes([ClusterSummary("prod", "swarm", stale=True)], incidents(manager), [], NOW_S)
     symptoms = [symptom("Unreachable", **WORKERS), symptom("SourceSilent")]
     assert merged(causes, symptoms) == ["under-way ClusterUnreachable web"]
-    assert [(p.next, p.nodes) for p in causes.problems()] == [("skep restarts n1", ("n1",))]
+    assert [(p.next, p.nodes) for p in causes.problems()] == [("n1: skep restarts it", ("n1",))]

@@ -1,18 +1,28 @@
 """The overview of the real controller: problems, their forecasts, and their events."""
 
+import re
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest.mock import Mock, patch
 
 import pytest
 import structlog
 
 from skep.controller.control_plane import ControlPlane
+from skep.controller.overview import monitor
 from skep.controller.overview.feed import LISTS
+from skep.controller.overview.readers import ClusterReader
+from skep.controller.overview.replicas import _task_step
 from skep.model.engine import StaticCluster
+from skep.model.errors import RefusedError
 from skep.model.overview import Attention, Overview, OverviewChange
+from skep.planner.problems import Causes
 from tests.fakes.engine import FakeEngine
-from tests.sim.container_run import farm
+from tests.sim.container_run import ContainerScenario, farm
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
+from tests.sim.controller_run import Scenario
+from tests.sim.job_run import JobScenario, job
+from tests.sim.keeper import run_kept
 from tests.sim.loop import run
 from tests.sim.scenario import Wishes, drawn_faults
 from tests.sim.test_world import swarm_of
@@ -233,3 +243,112 @@ def test_under_faults_changes_add_up_and_unready_objects_are_covered(seed: int) 
                 assert view.converged or view.name in covered or (view.kind == "group" and has_wider_cause), view
 
     simulated(body, "empty", seed)
+
+
+@pytest.mark.parametrize("seed", [2, *(pytest.param(seed, marks=pytest.mark.slow) for seed in (3, 4, 5))])
+@pytest.mark.parametrize("kind", [Scenario, ContainerScenario, JobScenario])
+def test_the_fault_scenarios_pass_with_the_overview(kind: type[Scenario | ContainerScenario], seed: int) -> None:
+    scenario = kind(seed)
+    scenario.sim.overview = True
+    with structlog.testing.capture_logs() as logs:
+        run_kept(scenario, scenario.main, f"seed {seed}\n")
+    assert not [line for line in logs if line["log_level"] == "error"]
+
+
+@pytest.mark.parametrize("error", [KeyError("bug"), RefusedError("unreadable")])
+@pytest.mark.parametrize("part", ["summarise", "cluster_summary", "Causes"])
+def test_a_failure_in_the_overview_stops_nothing_else(part: str, error: Exception) -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        with patch.object(monitor, part, side_effect=error), patch.object(monitor, "log") as log:
+            await sim.apply(workload(count=2))
+            await core.problems()
+            await sim.converged(60)
+            await sim.clock.sleep(40)
+        assert len(log.method_calls) == 1
+        await sim.clock.sleep(40)
+        assert [(s.ready, s.desired) for s in (await until(sim, within_s=0)).services] == [(2, 2)]
+
+    simulated(body, "engines")
+
+
+def test_a_restart_keeps_the_ages_of_problems_and_repeats_no_event() -> None:
+    async def main() -> None:
+        sim = farm(1, 3, None)
+        sim.overview = True
+        async with sim.running() as core:
+            await sim.apply(workload(count=3))
+            await sim.converged(60)
+            sim.world.alone["e1"].cut(400)
+            await sim.apply(workload("bad", 1, "none:1"))
+            await sim.clock.sleep(120)
+            ages, events = {p.id: p.since_s for p in await core.problems()}, await problem_events(core)
+            assert len(ages) == 2
+        async with sim.running() as core:
+            await core.problems()
+            await sim.clock.sleep(120)
+            assert ({p.id: p.since_s for p in await core.problems()}, await problem_events(core)) == (ages, events)
+        await sim.clock.sleep(200)
+        async with sim.running() as core:
+            await sim.clock.sleep(120)
+            assert [event.split()[1] for event in (await problem_events(core))[len(events) :]] == ["Resolved"]
+
+    run(main)
+
+
+def test_a_long_job_causes_work_only_at_resyncs() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        await sim.apply(job("batch", 1, "web:1"))
+        await sim.clock.sleep(60)
+        with patch.object(monitor, "Causes", wraps=Causes) as updates:
+            await sim.clock.sleep(120)
+        assert [p.reason for p in await core.problems()] == ["Running"]
+        assert updates.call_count < 25
+
+    simulated(body, "engines")
+
+
+def test_a_failed_machine_does_not_speed_up_the_polling_for_watchers() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        sim.world.cut(sim.world.group("workers")[0], 200)
+        await sim.clock.sleep(60)
+        [problem] = (await core.overview()).problems
+        assert problem.next == "replaced if still unhealthy"
+        with patch.object(ClusterReader, "_list_nodes", autospec=True, side_effect=ClusterReader._list_nodes) as lists:
+            await sim.clock.sleep(10)
+        assert 0 < lists.call_count < 15
+
+    simulated(body)
+
+
+def test_a_change_during_an_outage_shows_in_the_service() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        sim.world.cut(sim.world.group("managers")[0], 200)
+        await sim.clock.sleep(60)
+        await sim.apply(workload(count=8, image="web:2"))
+        await sim.clock.sleep(60)
+        assert [(s.ready, s.desired, s.image) for s in (await core.overview()).services] == [(6, 8, "web:2")]
+
+    simulated(body)
+
+
+@pytest.mark.parametrize("kind", ["formed", "engines"])
+def test_a_failing_workload_shows_no_secret_and_leaves_nothing_after_deletion(kind: str) -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        sim.world.mark_bad("none:1")
+        document = workload("doomed", 2, "none:1") | {"Env": {"PASSWORD": "hunter2"}}
+        await sim.apply(document)
+        await sim.clock.sleep(40)
+        assert await problem_events(core) == ["workload/doomed NeedsYou"]
+        assert not re.search("hunter2|SWMTKN", repr((await core.overview(), await core.events(0, 0))))
+        await sim.delete(document)
+        await sim.clock.sleep(90)
+        parts = (core._monitor, core._monitor._events, core._monitor._changes)
+        assert "doomed" not in repr((await core.overview(), *map(vars, parts), await sim.store.list("overview/")))
+
+    simulated(body, kind)
+
+
+def test_a_crash_loop_announces_the_restart() -> None:
+    task = Mock(state="starting", desired_state="running")
+    assert _task_step("web.1", task, None).text == "web.1 counts as ready once it is healthy"
+    assert _task_step("web.1", task, Mock(state="failed")).text == "the Swarm is restarting web.1"

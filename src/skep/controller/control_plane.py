@@ -194,7 +194,7 @@ class ControlPlane:
             async with asyncio.TaskGroup() as group:
                 self._start_workers(group, records)
                 if self._options.overview:
-                    group.create_task(self._monitor.run(keys), name="overview")
+                    group.create_task(self._monitor.run(keys, self._world.store), name="overview")
                 self._drain_queue.start(group, term, self._reconciler(Kind.GROUP).drains, drain_marks)
                 self.ready.set()
         finally:

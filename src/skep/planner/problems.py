@@ -345,7 +345,7 @@ def _including(problem: ProblemView, parts: Sequence[ProblemView]) -> ProblemVie
     return replace(
         problem,
         cause=f"{problem.cause} (failed: {listing(sorted(p.name for p in parts))})",
-        next=restart.next,
+        next=problem.next if restart is problem else f"{restart.name}: {restart.next}",
         next_at_s=restart.next_at_s,
         services=tuple(sorted({name for p in (problem, *parts) for name in p.services})),
         nodes=tuple(sorted(p.subject for p in parts)),
@@ -358,7 +358,7 @@ def _including(problem: ProblemView, parts: Sequence[ProblemView]) -> ProblemVie
 def aged(problem: ProblemView, before: ProblemView | None, wall_s: float) -> ProblemView:
     """Continue a problem from its previous state, and hand it to the user once waiting has not helped."""
     since_s, next_at_s, then_at_s = problem.since_s or wall_s, problem.next_at_s, problem.then_at_s
-    if before is not None and _is_same_cause(problem, before):
+    if before is not None and is_same_cause(problem, before):
         since_s = before.since_s
         next_at_s = before.next_at_s if abs(next_at_s - before.next_at_s) < JITTER_S else next_at_s
         then_at_s = before.then_at_s if abs(then_at_s - before.then_at_s) < JITTER_S else then_at_s
@@ -370,7 +370,13 @@ def aged(problem: ProblemView, before: ProblemView | None, wall_s: float) -> Pro
     return replace(problem, attention=attention, since_s=since_s, next_at_s=next_at_s, then_at_s=then_at_s)
 
 
-def _is_same_cause(problem: ProblemView, before: ProblemView) -> bool:
+def can_become_overdue(problem: ProblemView) -> bool:
+    """Whether time alone can hand the problem to the user."""
+    return problem.attention is Attention.UNDER_WAY and _PATIENCE_S.get(problem.reason, NEVER) < NEVER
+
+
+def is_same_cause(problem: ProblemView, before: ProblemView) -> bool:
+    """Whether a problem continues an earlier one with the same ID."""
     if problem.kind == "node":
         return (problem.reason in _DELIBERATE) == (before.reason in _DELIBERATE)
     return problem.reason == before.reason and (problem.reason != "Updating" or problem.cause == before.cause)

@@ -14,6 +14,7 @@ from typing import Any, TypeVar, get_type_hints
 import msgspec
 
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
+from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision
 from skep.specs.canonical import from_json, to_json
@@ -143,12 +144,22 @@ def cluster_path(name: str) -> str:
     return f"cluster/{name}"
 
 
+PROBLEMS_PATH = "overview/problems"
+
+
+@dataclass(frozen=True, slots=True)
+class ReportedProblems:
+    """The open problems that the event log has reported, each with the key of its event."""
+
+    problems: tuple[tuple[str, ProblemView], ...] = ()
+
+
 def event_path(seq: int) -> str:
     """The store path of an event. Paths sort by event number."""
     return f"event/{seq:020d}"
 
 
-def encode(document: SpecDocument | AdoptedContainers | ClusterState | Event) -> bytes:
+def encode(document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems) -> bytes:
     """The bytes that `decode` reads."""
     return _encode(document)
 

@@ -6,8 +6,8 @@ clusters, so it never waits for an engine.
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import TypeVar
 
 import structlog
@@ -26,7 +26,18 @@ from skep.model.errors import SkepError
 from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
-from skep.planner.problems import Causes, Incident, NodeFacts, Symptom, aged, by_urgency, node_problem
+from skep.planner.problems import (
+    Causes,
+    Incident,
+    NodeFacts,
+    Symptom,
+    aged,
+    by_urgency,
+    can_become_overdue,
+    node_problem,
+)
+from skep.ports import Store
+from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
 
 log = structlog.get_logger()
 
@@ -79,11 +90,12 @@ class Monitor:
         self._node_problems: list[Incident] = []
         self._incidents: list[Incident] = []
         self._problems: dict[str, ProblemView] = {}
+        self._failing: set[Key | str] = set()
 
     # --- Requests
 
     async def problems(self) -> tuple[ProblemView, ...]:
-        """Return the current problems, most urgent first."""
+        """Return the current problems, most urgent first. If the update fails, return the last known ones."""
         await self._update_all()
         return by_urgency(self._problems.values())
 
@@ -119,38 +131,57 @@ class Monitor:
 
     # --- Background work
 
-    async def run(self, keys: Iterable[Key]) -> None:
+    async def run(self, keys: Iterable[Key], store: Store) -> None:
         """Start with the existing `keys`, and update after each change. A failure must not stop the controller."""
         self._initial = keys
         self._apply_watch()
+        with self._isolated("stored problems"):
+            if stored := await store.get(PROBLEMS_PATH):
+                self._events.restore(decode(ReportedProblems, stored.value), self._clock.monotonic_s())
         async with asyncio.TaskGroup() as group:
             tasks: dict[str, asyncio.Task[None]] = {}
             while True:
                 self._changes.due.clear()
                 began_s = self._clock.monotonic_s()
-                try:
+                with self._isolated("background work"):
                     await self._follow_clusters(group, tasks)
                     await self._check_unchanged()
                     await self._update()
-                    await self._record_events()
-                except SkepError as error:
-                    log.warning("cannot update the overview", error=str(error))
-                except Exception:
-                    log.exception("updating the overview failed with an unexpected error")
+                    await self._record_events(store)
                 await self._rest(self._clock.monotonic_s() - began_s)
+
+    @contextmanager
+    def _isolated(self, part: Key | str) -> Iterator[None]:
+        """Keep a failure from stopping the other parts. It is logged once, until the part succeeds again."""
+        try:
+            yield
+        except Exception as error:
+            if part not in self._failing:
+                report = log.warning if isinstance(error, SkepError) else log.exception
+                report("cannot update the overview", part=str(part), error=str(error))
+            self._failing.add(part)
+        else:
+            self._failing.discard(part)
 
     async def _rest(self, took_s: float) -> None:
         """Wait for the next change, or until time alone may have changed something."""
         await self._clock.sleep(min(TICK_S, took_s))
         self._rest_s = TICK_S if self._is_watched() else min(REST_MAX_S, max(TICK_S, REST_FACTOR * took_s))
         self._apply_watch()
-        for incident in self._node_problems:
-            if incident.problem.attention is Attention.UNDER_WAY and incident.node.cluster in self._readers:
-                self._readers[incident.node.cluster].read_soon()  # events about nodes can be lost
-        is_moving = self._events.pending or any(p.attention is Attention.UNDER_WAY for p in self._problems.values())
+        if not self._is_watched():
+            self._poll_failed_nodes()
+        is_moving = self._events.pending or any(map(can_become_overdue, self._problems.values()))
         with suppress(TimeoutError):
             async with asyncio.timeout(self._rest_s if is_moving or self._is_watched() else None):
                 await self._changes.due.wait()
+
+    def _poll_failed_nodes(self) -> None:
+        """Read the clusters whose nodes are being repaired, because events about nodes can be lost."""
+        failed = {incident.node.id for incident in self._node_problems}
+        for incident in self._incidents:
+            reader = self._readers.get(incident.node.cluster)
+            if reader and incident.node.id in failed and incident.problem.attention is Attention.UNDER_WAY:
+                reader.read_soon()
 
     async def _follow_clusters(self, group: asyncio.TaskGroup, tasks: dict[str, asyncio.Task[None]]) -> None:
         """Keep one reader running for each cluster."""
@@ -182,18 +213,21 @@ class Monitor:
         """A reconcile that found the same counts may have found other tasks."""
         keys, self._changes.rechecked = self._changes.rechecked, {}
         async for key in self._paced(keys):
-            if summary := self._objects.get(key):
+            if key in self._failing:
+                self._changes.keys[key] = None
+            elif summary := self._objects.get(key):
                 tasks = tasks_of(self._seen(key))
                 if summary.symptom or tasks != summary.tasks:
                     self._changes.keys[key] = None
                 summary.tasks = tasks
 
-    async def _record_events(self) -> None:
+    async def _record_events(self, store: Store) -> None:
         groups = {incident.node.id: incident.node.group for incident in self._incidents}
         if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):
             for event in events:
                 self._event_log.say(event.key, event.reason, event.message)
             await self._event_log.flush()
+            await store.put(PROBLEMS_PATH, encode(self._events.reported()))
 
     async def _paced(self, items: Iterable[T]) -> AsyncIterator[T]:
         """Iterate, and let other tasks run after each slice of work."""
@@ -209,24 +243,31 @@ class Monitor:
     async def _update(self) -> None:
         """Publish a new version. A key stays queued until its turn, so a cancelled request loses no change."""
         async with self._updating:
-            names = await self._sources.clusters.names()
-            for key in [key for key in self._changes.keys if key.kind is Kind.GROUP]:
-                await self._update_object(key, names)
-            await self._update_nodes()
-            async for key in self._paced([key for key in self._changes.keys if key.kind is Kind.WORKLOAD]):
-                await self._update_object(key, names)
-            await self._update_problems()
+            with self._isolated("nodes"):
+                await self._update_objects(Kind.GROUP)
+                await self._update_nodes()
+            with self._isolated("problems"):
+                await self._update_objects(Kind.WORKLOAD)
+                await self._update_problems()
             self._feed.publish()
 
     def _now(self) -> Now:
         return Now(self._clock.monotonic_s(), self._clock.wall_s())
+
+    async def _update_objects(self, kind: Kind) -> None:
+        """An object whose update fails keeps its summary until its next reconcile."""
+        keys = [key for key in self._changes.keys if key.kind is kind]
+        clusters = await self._sources.clusters.names() if keys else ()
+        async for key in self._paced(keys):
+            with self._isolated(key):
+                await self._update_object(key, clusters)
 
     async def _update_object(self, key: Key, clusters: tuple[str, ...]) -> None:
         del self._changes.keys[key]
         try:
             state = await self._state_of(key)
             replicas = [one async for one in self._paced(replicas_of(state, self._nodes, self._now()) if state else ())]
-        except (SkepError, asyncio.CancelledError):
+        except asyncio.CancelledError:
             self._changes.keys[key] = None
             raise
         old, new = self._objects.get(key) or ObjectSummary(), ObjectSummary()
@@ -291,9 +332,12 @@ class Monitor:
             if summary.cluster in stale and not summary.symptom:
                 causes.add(Symptom(key.kind, key.name, summary.cluster, None))
         found += causes.problems()
-        problems = {p.id: aged(p, self._problems.get(p.id), wall_s) async for p in self._paced(found)}
+        problems = {p.id: aged(p, self._previous(p), wall_s) async for p in self._paced(found)}
         self._feed.stage("problems", self._problems.values(), problems.values())
         self._problems, self._incidents = problems, causes.incidents()
+
+    def _previous(self, problem: ProblemView) -> ProblemView | None:
+        return self._events.before_restart(problem) or self._problems.get(problem.id)
 
 
 def _put(values: dict[Key, T], key: Key, value: T | None) -> None:

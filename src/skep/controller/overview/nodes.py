@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from skep.controller.engines import StaticClusters
 from skep.controller.overview.objects import machine_name
 from skep.controller.overview.readers import ClusterReader, node_id
-from skep.controller.overview.replicas import DOWN, ObjectState, step_of, wall_time_s
+from skep.controller.overview.replicas import DOWN, ObjectState, wall_time_s
 from skep.controller.replica_views import Now, names_of, outlook_of
 from skep.model.engine import NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Node
 from skep.model.nodes import address_of, drain_of
@@ -173,21 +173,21 @@ def _machine_state(member: Member, forecast: Forecast, node: NodeSummary, previo
 
 def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) -> NodeFacts:
     """Add the next steps for a machine that is not ready."""
-    name, desired = facts.node.name, forecast.desired
+    desired = forecast.desired
     coming, entry = forecast.of(member), forecast.entry_of(member)
-    step, then = step_of(name, coming, now), NO_STEP
+    step, then = Step(coming.text, wall_time_s(coming.at_s, now)), NO_STEP
     life = Life.STOPPED if entry and entry.kind is ActionKind.START else member.life
     patience_s = {NodeState.JOINING: desired.limits.startup_s / 2, NodeState.UNKNOWN: UNKNOWN_S}
     if entry is not None and entry.kind in REMOVALS:
         staying = sum(m.life not in (Life.GONE, Life.DEAD) and m is not member for m in forecast.observed.members)
-        step = step if step.text else Step(f"skep removes {name}")
+        step = step if step.text else Step("skep removes it")
         then = _REPLACEMENT if staying < desired.size else NO_STEP
     elif life is Life.STOPPED:
-        step = Step(f"skep restarts {name}", step.at_s)
+        step = Step("skep restarts it", step.at_s)
         if desired.role is not Role.MANAGER:
             then = Step(f"skep replaces it after {desired.limits.start_attempts} failed starts")
     elif life is Life.RUNNING and _was_just_restarted(member, forecast):
-        life, step = Life.STOPPED, Step(f"skep waits for the restarted {name} to become healthy")
+        life, step = Life.STOPPED, Step("skep waits for it to become healthy after the restart")
     return replace(
         facts,
         node=replace(facts.node, cpus_used=None, memory_used=None) if facts.node.state in DOWN else facts.node,

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from skep.controller.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
 from skep.controller.reconciler import LastReconcile, failure_response
@@ -64,7 +64,9 @@ def summarise(
         summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
         shortfalls = tuple(_missing_machines(state, now))
     elif is_unlisted and before.services:
-        summary.services, summary.replicas = before.services, before.replicas
+        service, known = _service(state, spec, before.replicas), before.services[0]
+        desired = known.desired if spec.mode == "global" else service.desired
+        summary.services, summary.replicas = (replace(service, desired=desired, ready=known.ready),), before.replicas
     else:
         replicas = replicas + unplaced(
             view, spec, replicas, ReplicaState.UNKNOWN if is_unlisted else ReplicaState.WAITING

@@ -6,9 +6,14 @@ from dataclasses import dataclass
 
 from skep.model.overview import Attention, ProblemView
 from skep.planner.object_problems import listing
+from skep.planner.problems import is_same_cause
+from skep.store.documents import ReportedProblems
 
 SETTLE_S = 5.0
 """A change is reported once it has lasted this long, so a brief or flapping problem causes no events."""
+
+REDISCOVERY_S = 60.0
+"""After a restart, the server has this long to find a reported problem again before it counts as changed."""
 
 BURST, WINDOW_S = 20, 60.0
 """At most BURST changes in a window get their own events. The others wait, or are summarised if they are many."""
@@ -56,18 +61,34 @@ class ProblemEvents:
         self._reported: dict[str, tuple[str, ProblemView]] = {}
         self._pending: dict[str, float] = {}
         self._window_s, self._left = -math.inf, BURST
+        self._restored: dict[str, ProblemView] = {}
+        self._restored_s = 0.0
+
+    def reported(self) -> ReportedProblems:
+        return ReportedProblems(tuple(self._reported.values()))
+
+    def restore(self, stored: ReportedProblems, now_s: float) -> None:
+        """Continue with the problems that the previous server reported."""
+        self._reported = {problem.id: (key, problem) for key, problem in stored.problems}
+        self._restored, self._restored_s = {problem.id: problem for _, problem in stored.problems}, now_s
+
+    def before_restart(self, problem: ProblemView) -> ProblemView | None:
+        """Return the previous server's report of this problem, until it has been found again."""
+        before = self._restored.get(problem.id)
+        return before if before and is_same_cause(problem, before) else None
 
     @property
     def pending(self) -> bool:
         """Whether a change waits to be reported."""
-        return bool(self._pending)
+        return bool(self._pending or self._restored)
 
     def due(self, problems: Mapping[str, ProblemView], groups: Mapping[str, str], now_s: float) -> list[ProblemEvent]:
         """Return the events to record now. `groups` maps the IDs of nodes to their groups."""
+        self._drop_rediscovered(problems, now_s)
         changed = [id for id, problem in problems.items() if self._is_news(problem)]
-        merged = _merged(problems.values())
+        merged = _merged(problems.values(), groups)
         changed += [id for id in self._reported if id not in problems and id not in merged]
-        self._pending = {id: self._pending.get(id, now_s) for id in changed}
+        self._pending = {id: self._pending.get(id, now_s) for id in changed if id not in self._restored}
         settled = [id for id, since_s in self._pending.items() if now_s - since_s >= SETTLE_S]
         if now_s - self._window_s >= WINDOW_S:
             self._window_s, self._left = now_s, BURST
@@ -78,9 +99,18 @@ class ProblemEvents:
         self._left -= len(single)
         return single + _summaries(rest)
 
+    def _drop_rediscovered(self, problems: Mapping[str, ProblemView], now_s: float) -> None:
+        for id, before in list(self._restored.items()):
+            found = problems.get(id)
+            is_back = found and (found.attention, found.since_s) == (before.attention, before.since_s)
+            if is_back or now_s - self._restored_s >= REDISCOVERY_S:
+                del self._restored[id]
+
     def _is_news(self, problem: ProblemView) -> bool:
         if problem.id in self._reported:
             return problem.attention is not self._reported[problem.id][1].attention
+        if self._restored and problem.reason == "SourceSilent":
+            return False  # the first probe of an engine that was already reported may still be running
         return problem.attention is Attention.NEEDS_YOU or problem.reason not in ROUTINE
 
     def _report(self, id: str, problem: ProblemView | None, groups: Mapping[str, str]) -> ProblemEvent:
@@ -93,10 +123,15 @@ class ProblemEvents:
         return ProblemEvent(key, _REASONS[problem.attention], _message(problem))
 
 
-def _merged(problems: Iterable[ProblemView]) -> set[str]:
+def _merged(problems: Iterable[ProblemView], groups: Mapping[str, str]) -> set[str]:
     """Return the IDs that problems would have if a wider one did not cover them. They are not resolved."""
     wider = [problem for problem in problems if problem.kind != "workload"]
-    return {f"node/{id}" for p in wider for id in p.nodes} | {f"workload/{name}" for p in wider for name in p.services}
+    failed = [id for p in wider if p.attention is not Attention.ON_PURPOSE for id in p.nodes]
+    return (
+        {f"node/{id}" for p in wider for id in p.nodes}
+        | {f"group/{groups[id]}" for id in failed if id in groups}
+        | {f"workload/{name}" for p in wider for name in p.services}
+    )
 
 
 def _key(problem: ProblemView, groups: Mapping[str, str]) -> str:

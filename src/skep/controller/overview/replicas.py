@@ -162,7 +162,7 @@ def _task_step(name: str, task: Task, failed: Task | None) -> Step:
     if task.state == "pending" and task.error:
         return Step(f"the Swarm places {name} when a node fits")
     if task.state == "starting":
-        return Step(f"{name} counts as ready once it is healthy")
+        return Step(f"the Swarm is restarting {name}" if failed else f"{name} counts as ready once it is healthy")
     if task.desired_state == "ready" and failed is not None:
         return Step(f"the Swarm retries {name}", round(task.created_s + RESTART_DELAY_S, 1))
     if task.state in ENDED:
