@@ -11,7 +11,7 @@ from skep.api.server import HEAD_BYTES_MAX
 from skep.controller.logs import connections, reader, stream
 from skep.controller.logs.cursor import decode_cursor
 from skep.model.engine import Node, Task
-from skep.model.errors import InvalidError, RejectedError, UnavailableError
+from skep.model.errors import InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.logs import SECOND_NS, LogOptions, LogWarning
 from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
 from tests.sim.loop import SimClock, run
@@ -218,6 +218,70 @@ async def test_output_that_was_deleted_before_a_resume_is_reported(cluster: LogC
         await viewer.read()
     assert viewer.texts[5:] == ["8", "9"]
     assert viewer.warnings == [LogWarning((), reader.REMOVED), LogWarning(("web.1",), reader.ROTATED)]
+
+
+@scenario
+async def test_follow_continues_a_container_that_one_listing_omits(cluster: LogCluster) -> None:
+    container = cluster.add("web.1")
+    container.write("before")
+    viewer = await view(cluster, follow=True)
+    await viewer.read(quiet_s=5.5 * stream.LIST_INTERVAL_S)
+    container.listed = False
+    await asyncio.sleep(stream.LIST_INTERVAL_S)
+    container.listed = True
+    container.write("after")
+    assert (await viewer.read(), viewer.warnings) == (["after"], [])
+
+
+@scenario
+async def test_a_container_that_is_listed_only_after_a_resume_is_read(cluster: LogCluster) -> None:
+    container = cluster.add("web.1")
+    container.write("before")
+    viewer = await view(cluster, follow=True)
+    await viewer.read()
+    container.listed = False
+    for _ in range(2):
+        viewer.log.close()
+        await viewer.connect()
+        await viewer.read()
+    container.write("after")
+    container.exit()
+    container.listed = True
+    assert (await viewer.read(), len(viewer.warnings)) == (["after"], 1)
+
+
+@scenario
+async def test_a_resume_does_not_report_a_container_that_left_earlier(cluster: LogCluster) -> None:
+    container = cluster.add("web.1")
+    container.write("all of it")
+    viewer = await view(cluster, follow=True)
+    await viewer.read()
+    container.listed = False
+    await viewer.read()
+    viewer.log.close()
+    await viewer.connect()
+    assert (await viewer.read(), viewer.warnings) == ([], [])
+
+
+@scenario
+async def test_a_removed_container_that_is_still_listed_is_reported_once(cluster: LogCluster) -> None:
+    container = cluster.add("web.1")
+    container.write("before")
+    viewer = await view(cluster, follow=True)
+    await viewer.read()
+    container.error = NotFoundError("No such container")
+    await viewer.read(batches=10)
+    assert viewer.warnings == [LogWarning(("web.1",), reader.REMOVED)]
+
+
+@scenario
+async def test_a_running_container_that_its_engine_lacks_is_reported(cluster: LogCluster) -> None:
+    running, pruned = cluster.add("web.1"), cluster.add("web.2")
+    pruned.exit()
+    running.error = pruned.error = NotFoundError("No such container")
+    viewer = await view(cluster)
+    await viewer.read()
+    assert viewer.warnings == [LogWarning(("web.1",), "the container was not found on node node-a")]
 
 
 @scenario

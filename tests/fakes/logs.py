@@ -35,6 +35,7 @@ class LoggingContainer:
     first: int = 0
     error: SkepError | None = None
     hangs: bool = False
+    listed: bool = True
     sent: int = 0
     follow_jumps: dict[int, int] = field(default_factory=dict)
     """A follower at one of these entries jumps to another, as an engine's does when the log rotates."""
@@ -99,7 +100,7 @@ class LogCluster(LogCalls):
         await self.split(name)
         if self.listing_error:
             raise self.listing_error
-        found = [one.replica for one in self.containers.values() if name in ("web", one.replica.name)]
+        found = [one.replica for one in self.containers.values() if one.listed and name in ("web", one.replica.name)]
         if name != "web" and not found:
             raise NotFoundError(f"workload/web has no replica {name}")
         return found

@@ -37,11 +37,13 @@ class Position(msgspec.Struct, array_like=True, omit_defaults=True):
     """A position in one log. `finished`: the container has exited, and its log was read to the end.
 
     Each stream has its own mark, because an engine may store a line of stdout after a later line of stderr.
+    `unlisted`: the container is no longer listed, and any missing output was reported. It may still return.
     """
 
     finished: bool = False
     stdout: Mark = START
     stderr: Mark = START
+    unlisted: bool = False
 
     @classmethod
     def before(cls, time_ns: int) -> "Position":

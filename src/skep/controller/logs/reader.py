@@ -47,6 +47,7 @@ EXITED = EXITED_STATES | {"shutdown", "orphaned", "exited", "dead"}
 
 ROTATED = "the log was rotated before it was read"
 REMOVED = "a container was removed before its log was read to the end"
+NOT_FOUND = "the container was not found on node {node}"
 
 
 def size_of(line: LogLine) -> int:
@@ -69,18 +70,19 @@ class LogReader:
     """The log of one container. A task fills `lines`, and the stream empties it with `take`.
 
     `in_backlog`: the reader has not yet reached the end of the output that existed when the stream started.
+    `unreadable`: the engine refuses to read this log, so another attempt would fail too.
     """
 
     def __init__(self, context: ReaderContext, replica: Replica, start: Position | None, in_backlog: bool) -> None:
         """If `start` is None, reading starts at the requested tail."""
         self.source = LogSource(replica.name, replica.node_name, replica.id[:12])
         self.lines: deque[LogLine] = deque()
-        self.in_backlog = in_backlog
+        self.in_backlog, self.unreadable = in_backlog, False
         self._context, self._replica = context, replica
         self._located = start is not None
         self._read_to, self._taken_to = copy(start or Position()), copy(start or Position())
         self._bytes, self._has_room = 0, asyncio.Event()
-        self._listed, self._at_end, self._has_warned = True, False, False
+        self._listed, self._at_end, self._has_warned = True, self._read_to.finished, False
         self._following: asyncio.Timeout | None = None
         self._active_s = self._poll_until_s = 0.0
         self._expected_lines = 0
@@ -98,7 +100,8 @@ class LogReader:
         finished = self._read_to.finished and not self.lines
         if finished and self._replica.task is not None:
             return Position(finished=True)
-        return Position(finished, self._taken_to.stdout, self._taken_to.stderr) if self._located else None
+        unlisted = self.done and not self._listed
+        return Position(finished, self._taken_to.stdout, self._taken_to.stderr, unlisted) if self._located else None
 
     def take(self) -> LogLine:
         """Remove the oldest line from the buffer."""
@@ -127,12 +130,14 @@ class LogReader:
             except NotFoundError:
                 if not self._at_end and max(self._read_to.stdout, self._read_to.stderr).lines:
                     self._context.warn(self._replica.name, REMOVED)
+                elif not self._at_end and self._listed and self._replica.running:
+                    self._context.warn(self._replica.name, NOT_FOUND.format(node=self._replica.node_name))
                 self._read_to.finished = True
             except SkepError as error:
                 if not self._has_warned:
                     self._context.warn(self._replica.name, str(error))
-                self._has_warned = True
-                if self._context.options.follow and self._listed and not isinstance(error, RejectedError):
+                self._has_warned, self.unreadable = True, isinstance(error, RejectedError)
+                if self._context.options.follow and self._listed and not self.unreadable:
                     self._leave_backlog()
                     await self._context.clock.sleep(RETRY_S)
                     continue
@@ -149,7 +154,7 @@ class LogReader:
             if is_last:
                 return
             if size > BUSY_BYTES_PER_S * POLL_S / 2:
-                self._poll_until_s = clock.monotonic_s() + IDLE_S
+                self._poll_until_s, self._at_end = clock.monotonic_s() + IDLE_S, False
             self._leave_backlog()
             if clock.monotonic_s() < self._poll_until_s:
                 await clock.sleep(POLL_S)

@@ -159,9 +159,9 @@ class MergedLog:
         self._watcher: asyncio.Task[None] | None = None
         self._cursor, self._next_batch_s = "", 0.0
         for key in self._positions.keys() - _with_logs(replicas).keys():
-            if (position := self._positions[key]) and not position.finished:
+            if (position := self._positions[key]) and not (position.finished or position.unlisted):
                 self._warn("", REMOVED)
-                position.finished = True
+                position.unlisted = True
         self._update(replicas, in_backlog=True)
 
     def watch(self, listing: _Listing) -> None:
@@ -218,9 +218,9 @@ class MergedLog:
         listed = _with_logs(replicas)
         for key, reader in tuple(self._readers.items()):
             reader.update(listed.get(key))
-            position = reader.position
-            if reader.done and (key not in listed or (position and position.finished)):
-                self._positions[key] = position
+            if reader.done and not (reader.unreadable and key in listed):
+                reader.task.result()  # a bug in a reader must not restart it
+                self._positions[key] = reader.position
                 del self._readers[key]
         for key, replica in listed.items():
             start = self._positions.get(key, Position.before(self._options.since_ns))
