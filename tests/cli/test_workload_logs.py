@@ -7,6 +7,7 @@ import pty
 import signal
 import subprocess
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -52,6 +53,7 @@ def test_flags_select_and_format_lines(shell: Shell, first: LoggingContainer, mo
     assert shell.skep(*LOGS, "-tn1", "--no-prefix").out == "2027-01-15T08:00:02.000000000Z two\n"
     assert shell.skep(*LOGS, "--since", "2027-01-15T08:00:02Z", "--tail", "all", "--no-prefix").out == "two\n"
     assert shell.skep(*LOGS, "--since", "9999-01-01") == Result(0, "", "")
+    assert shell.skep(*LOGS, "--since", "9" * 305 + "s") == shell.skep(*LOGS)
     assert json.loads(shell.skep("workload", "logs", "web.1", "-n", "1", "-o", "json").out) == {
         "time": "2027-01-15T08:00:03.000000000Z",
         "replica": "web.1",
@@ -153,6 +155,24 @@ def test_follow_survives_a_server_restart(front: FrontDouble, first: LoggingCont
         lines = [process.stdout.readline() for _ in range(2)]
         process.send_signal(signal.SIGINT)
     assert (lines, process.returncode) == ([b"four\n", b"five\n"], 130)
+
+
+@pytest.mark.parametrize(("advances", "code"), [(True, 0), (False, 1)])
+def test_a_stream_that_keeps_breaking_is_resumed_only_while_it_advances(
+    shell: Shell, monkeypatch: pytest.MonkeyPatch, advances: bool, code: int
+) -> None:
+    attempts_left = list(range(2 * workload_logs.RECONNECTS_MAX))
+
+    def events(stream: EventStream) -> Iterator[tuple[str, object]]:
+        left = attempts_left.pop()
+        yield "sources", []
+        stream.last_id = str(left) if advances else "same"
+        yield "lines" if left else "end", []
+
+    monkeypatch.setattr(EventStream, "__iter__", events)
+    monkeypatch.setattr(workload_logs, "RECONNECT_S", 0)
+    result = shell.skep(*LOGS)
+    assert (result.code, result.err.count("reconnecting")) == (code, code)
 
 
 def test_describe_and_wait_show_the_last_failure(shell: Shell, front: FrontDouble, first: LoggingContainer) -> None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 RECONNECT_S = 0.5
 RECONNECTS_MAX = 20
-"""Consecutive attempts to resume without --follow. With --follow, there is no limit."""
+"""Consecutive attempts to resume that make no progress. With --follow, there is no limit."""
 
 
 def logs(
@@ -52,7 +52,8 @@ def logs(
       skep workload logs web --no-prefix 2>&1 | grep ERROR
     """
     at_ns, ago_s = since
-    since_ns = max(0, at_ns if ago_s is None else time.time_ns() - int(ago_s * 1e9))
+    now_ns = time.time_ns()
+    since_ns = max(0, at_ns) if ago_s is None else now_ns - int(min(ago_s * 1e9, now_ns))
     query = f"follow={int(follow)}&since={since_ns // 10**9}.{since_ns % 10**9:09d}"
     query += "" if tail is None else f"&tail={tail}"
     stream = EventStream(client, f"{path_of('workload', name.removeprefix('workload/'))}/logs?{query}")
@@ -107,13 +108,16 @@ def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
     """Yield the events up to `end`. Once the stream has started, reconnect whenever it breaks."""
     started, failures = False, 0
     while True:
+        cursor = stream.last_id
         try:
             for kind, data in stream:
-                if failures > 1:
-                    _notify("reconnected")
+                if kind == "end" or stream.last_id != cursor or (follow and kind == "lines"):
+                    if failures > 1:
+                        _notify("reconnected")
+                    failures = 0
                 if kind == "end":
                     return
-                started, failures = True, 0 if kind == "lines" else min(failures, 1)
+                started = True
                 yield kind, data
             if stream.closed:
                 raise BrokenPipeError
