@@ -89,7 +89,8 @@ def test_roles_and_cross_site_guards_cover_the_upgrade(
             pass
         assert refused.value.response.status_code == 403
         assert reason in json.loads(refused.value.response.body)["error"]
-    assert (front.asked_by, [r.message for r in caplog.records if r.levelname == "ERROR"]) == ([], [])
+    server_errors = [r.message for r in caplog.records if r.levelname == "ERROR" and r.name != "websockets.client"]
+    assert (front.asked_by, server_errors) == ([], [])
 
 
 def test_invalid_messages_end_the_session_with_an_error(server: Running) -> None:

@@ -424,6 +424,8 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/events/stream",
         "/v1/overview",
         "/v1/overview/stream",
+        "/v1/workloads/{name}/exec",
+        "/v1/workloads/{name}/logs",
         "/v1/images/{which}",
         *(f"/v1/{kind}{rest}" for kind in ("groups", "workloads") for rest in KEY_PATHS),
         "/submit",
