@@ -96,6 +96,12 @@ def _is_unplaceable(tasks: Iterable[Task]) -> bool:
     return any(task.state == "pending" and _NO_NODE in task.error for task in tasks)
 
 
+def _replaces(task: Task, old: Task, service: Service) -> bool:
+    """Whether the current move created the task. An earlier drain of the node used the same placement."""
+    is_recent = task.desired_state in LIVE or task.since_s >= service.update_began_s
+    return is_recent and task.placement == service.placement and task.created_s >= old.created_s
+
+
 def _slot(task: Task) -> Slot:
     return Slot(task.service_id, task.slot)
 
@@ -169,10 +175,10 @@ class Moves:
         moved = {s.id: s for s in await manager.services() if node.id in nodes_left(s.spec)}
         tasks = await manager.tasks({"service": sorted(moved)}) if moved else []
         elsewhere = sorted((t for t in tasks if t.node_id != node.id), key=lambda t: t.created_s)
-        errors = {
-            _slot(t): f" ({t.error})" for t in elsewhere if t.error and t.placement == moved[t.service_id].placement
-        }
-        slots = {_slot(t) for t in tasks if t.runs and t.node_id == node.id} - {_slot(t) for t in elsewhere if t.runs}
+        here = {_slot(t): t for t in tasks if t.runs and t.node_id == node.id}
+        failed = (t for t in elsewhere if t.error and _slot(t) in here)
+        errors = {_slot(t): f" ({t.error})" for t in failed if _replaces(t, here[_slot(t)], moved[t.service_id])}
+        slots = here.keys() - {_slot(t) for t in elsewhere if t.runs}
         return [f"{moved[s.service].name}.{s.number}{errors.get(s, '')}" for s in sorted(slots)]
 
     async def is_over(self, node: Node) -> bool:
@@ -184,6 +190,16 @@ class Moves:
             return not here
         tasks = await manager.tasks({"service": sorted(here)})
         return here <= {t.service_id for t in tasks if t.desired_state in LIVE and _is_unplaceable([t])}
+
+    async def only_unplaceable_left(self, node: Node, expected: frozenset[str]) -> bool:
+        """Whether only the `expected` services have yet to leave, and the Swarm has found no node for them."""
+        manager = await self._manager()
+        moved = {s.id for s in await manager.services() if node.id in nodes_left(s.spec)}
+        tasks = await manager.tasks({"service": sorted(moved)}) if moved else []
+        live = [t for t in tasks if t.desired_state in LIVE]
+        here = {t.service_id for t in live if t.runs and t.node_id == node.id}
+        unplaceable = {t.service_id for t in live if _is_unplaceable([t])}
+        return here <= expected & unplaceable and not any(t.state in _STARTING for t in live)
 
     async def end(self, node: Node) -> None:
         """Remove the constraint again. Services are found by label, so this also works after a crash."""
@@ -309,12 +325,19 @@ class NodeDrain:
         if not await self.wait_until(self.replacement_check(slots), deadline_s - self._clock.monotonic_s()):
             log.warning("some replicas of a drained node are not running elsewhere yet", node=node.hostname)
 
-    def replacement_check(self, slots: frozenset[Slot]) -> Callable[[], Awaitable[bool]]:
-        """Return a check that the replicas run again. It stops waiting for unschedulable ones after UNPLACED_S."""
+    def replacement_check(
+        self, slots: frozenset[Slot], stopping: frozenset[str] = frozenset()
+    ) -> Callable[[], Awaitable[bool]]:
+        """Return a check that the replicas run again.
+
+        It stops waiting for unschedulable ones after UNPLACED_S, or at once if their service is in `stopping`.
+        """
         began_s = self._clock.monotonic_s()
 
         async def are_there() -> bool:
-            return (await pending_replicas(await self.manager(), slots)).is_done(self._clock.monotonic_s() - began_s)
+            pending = await pending_replicas(await self.manager(), slots)
+            is_expected = not pending.placeable and all(slot.service in stopping for slot in pending.all)
+            return is_expected or pending.is_done(self._clock.monotonic_s() - began_s)
 
         return are_there
 

@@ -3,15 +3,18 @@
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
+from random import Random
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from skep.controller.control_plane import ControlPlane, Options
-from skep.model.engine import StaticCluster
+from skep.model.engine import StaticCluster, Task
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.service_drain import nodes_left, returned
+from skep.model.service_drain import leaving, nodes_left, returned
 from skep.model.spec import Key
 from skep.model.views import NodeView
+from skep.node_drain import UNPLACED_S, Moves
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -198,6 +201,36 @@ def test_a_pinned_service_needs_force() -> None:
         await sim.until(lambda _: sim.world.running("db") == 1, 60)
 
     on_a_swarm(body)
+
+
+def test_a_forced_drain_does_not_wait_for_a_pinned_replica() -> None:
+    async def body(sim: Simulation, core: ControlPlane, node: NodeView) -> None:
+        await sim.apply(workload(count=0), {**workload("db", 1), "Constraints": [f"node.hostname=={node.name}"]})
+        await sim.converged(100)
+        await core.drain(node.name, "", "ada", force=True)
+        for _ in range(int(UNPLACED_S)):
+            await sim.clock.sleep(0.4)
+            assert "moving" not in (await current(core, node)).detail
+        assert (await current(core, node)).availability == "drained"
+
+    on_a_swarm(body)
+
+
+@pytest.mark.parametrize(
+    ("failed_s", "began_s", "shown"), [(5, 0, "web.1"), (15, 20, "web.1"), (25, 20, "web.1 (exit 255)")]
+)
+def test_progress_omits_errors_from_before_the_drain(failed_s: float, began_s: float, shown: str) -> None:
+    async def main() -> None:
+        running = Task("t1", "s1", "n1", 1, "running", "running", "", "", "", 0, created_s=10)
+        failed = replace(running, node_id="n2", state="failed", desired_state="shutdown", error="exit 255")
+        service = Mock(id="s1", placement="", update_began_s=began_s)
+        service.name, service.spec = "web", leaving({}, ["n1"])
+        manager = AsyncMock()
+        manager.services.return_value = [service]
+        manager.tasks.return_value = [running, replace(failed, created_s=failed_s, since_s=failed_s)]
+        assert await Moves(AsyncMock(return_value=manager), Mock(), Random(1)).remaining(Mock(id="n1")) == [shown]
+
+    run(main)
 
 
 def test_a_drain_is_cancelled_if_replicas_cannot_move() -> None:

@@ -297,6 +297,8 @@ class _Attempt:
         self.cancelled = False
         self._steps, self._clock, self._lock = steps, clock, lock
         self._slots: frozenset[Slot] = frozenset()
+        self._stopping: dict[str, str] = {}
+        """The names of the services that a forced drain is expected to stop, by ID."""
 
     async def move(self, held: Callable[[], Awaitable[str]], timeout_s: float) -> str:
         """Move skep's own services off the node. Return why the drain must be cancelled, or ""."""
@@ -323,6 +325,10 @@ class _Attempt:
                 return f"a rollout was still in progress after {limit_s:.0f} s"
             if not force and (obstacle := harm(await effects_on(await self._steps.manager(), node))):
                 return obstacle
+        if force:
+            manager = await self._steps.manager()
+            names = {one.service for one in await effects_on(manager, node) if one.effect == "stop"}
+            self._stopping = {s.id: s.name for s in await manager.services() if s.name in names}
         async with self._lock:
             await self.check()
             await moves.begin(node, halt=not force)
@@ -340,15 +346,22 @@ class _Attempt:
         remaining, since_s = await moves.remaining(node), self._clock.monotonic_s()
         fewest = len(remaining)
         while remaining and self._clock.monotonic_s() - since_s < timeout_s:
-            self.progress = f"moving {', '.join(remaining)}"
+            self.progress = self._describe_moves(remaining)
             await self._clock.sleep(POLL_S)
             await self.check()
             if await self._has_failed() or await moves.is_over(node):
                 return await moves.remaining(node)
             remaining = await moves.remaining(node)
+            if self._stopping and await moves.only_unplaceable_left(node, frozenset(self._stopping)):
+                break
             if len(remaining) < fewest and not self.drain.force:
                 fewest, since_s = len(remaining), self._clock.monotonic_s()
         return remaining
+
+    def _describe_moves(self, remaining: list[str]) -> str:
+        stopping = tuple(f"{name}." for name in self._stopping.values())
+        moving = [replica for replica in remaining if not replica.startswith(stopping)]
+        return f"moving {', '.join(moving)}" if moving else f"preparing to stop {', '.join(remaining)}"
 
     async def _monitor_replacements(self, timeout_s: float) -> None:
         """Wait until the last replacements have run for MONITOR_S, or one has failed."""
@@ -372,7 +385,7 @@ class _Attempt:
         if not await self._wait(lambda: steps.is_empty(node), timeout_s):
             return f"containers were still stopping after {timeout_s:.0f} s"
         self.progress = "waiting for the replacements to start"
-        await self._wait(steps.replacement_check(self._slots), timeout_s)
+        await self._wait(steps.replacement_check(self._slots, frozenset(self._stopping)), timeout_s)
         manager = await steps.manager()
         pending = await pending_replicas(manager, self._slots)
         names = {service.id: service.name for service in await manager.services()}
