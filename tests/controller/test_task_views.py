@@ -12,7 +12,7 @@ from skep.controller.replica_views import Now, with_tasks
 from skep.controller.service_status import STOPPED
 from skep.controller.services import ServiceActuator, Workload
 from skep.model.engine import Task
-from skep.model.spec import Restart, WorkloadSpec
+from skep.model.spec import HealthCheck, Restart, WorkloadSpec
 from skep.model.views import MemberView
 from skep.planner.forecast import NOT_REPLACED
 from skep.store.memory import MemoryStore
@@ -76,7 +76,9 @@ def test_one_that_has_no_place_says_why() -> None:
 
 
 def test_one_that_starts_says_what_it_waits_for() -> None:
-    shown = rows(task("a1", "preparing"), task("a2", "starting", 2))
+    assert rows(task("a1", "starting"))[0].next == "counts as available when the Swarm reports it as running"
+    checked = replace(WEB, health_check=HealthCheck(("true",)))
+    shown = rows(task("a1", "preparing"), task("a2", "starting", 2), spec=checked)
     assert [r.next for r in shown] == [
         "started when its node has the image",
         "counts as available when its health check passes",

@@ -216,6 +216,9 @@ _NEXT = {
 }
 """The next step of a live task, by its state."""
 
+_NEXT_WITHOUT_CHECK = _NEXT | {"starting": "counts as available when the Swarm reports it as running"}
+"""For a spec without a health check. Its image may still have one."""
+
 
 async def with_tasks(view: KeyView, actuator: ServiceActuator, now: Now) -> KeyView:
     """Add a row for each live task, and for each replica whose last task has no successor."""
@@ -317,7 +320,8 @@ class _TaskRows:
             return (NOT_REPLACED if restart.once or restart.attempts_max else "replaced by the Swarm"), 0.0
         if task.state == "pending" and task.error:
             return "placed when a node fits", 0.0
-        return _NEXT.get(task.state, ""), 0.0
+        steps = _NEXT if self.workload.spec.health_check else _NEXT_WITHOUT_CHECK
+        return steps.get(task.state, ""), 0.0
 
 
 def _is_live(tasks: Sequence[Task]) -> bool:
