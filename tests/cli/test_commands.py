@@ -101,6 +101,14 @@ def test_status_lists_problems_by_who_acts_next(shell: Shell, front: FrontDouble
     assert shell.skep("status", "-o", "wide").out.count("machine lost") == 12
 
 
+def test_status_explains_a_ready_workload_on_a_failed_machine(shell: Shell, front: FrontDouble) -> None:
+    _show(front, replace(WORKLOAD, converged=True))
+    lost = ProblemView("n", Attention.UNDER_WAY, "node", "n", "w1", "MachineLost", "machine lost", services=("web",))
+    front.feed.stage("problems", [], [lost])
+    front.feed.publish()
+    assert "Affects: web (READY above still counts the unreachable replicas)" in shell.skep("status").out
+
+
 def test_json_is_what_the_server_said(shell: Shell) -> None:
     status = json.loads(shell.skep("status", "-o", "json").out)
     assert [view["key"] for view in (*status["groups"], *status["workloads"])] == ["group/workers", "workload/web"]

@@ -19,7 +19,7 @@ def test_a_problem_appears_changes_hands_and_is_resolved() -> None:
     assert events([[LOST]] * 20 + [[STUCK]] * 20 + [[]] * 20) == [
         "group/workers UnderWay w1: machine lost; affects web",
         "group/workers NeedsYou w1: machine lost; affects web; try `skep status`",
-        "group/workers Resolved resolved: w1: machine lost",
+        "group/workers Resolved w1: machine lost",
     ]
 
 
@@ -45,3 +45,10 @@ def test_many_problems_are_summarised() -> None:
     assert len(found) == BURST + 1
     assert f"this and {1000 - BURST - 1} more problems" in found[-1]
     assert len(events([many[: 10 * second] for second in range(100)])) <= 2 * (BURST + 1)
+
+
+def test_nothing_in_a_cluster_is_resolved_until_its_outage_ends() -> None:
+    outage = ProblemView("cluster/prod", Attention.UNDER_WAY, "cluster", "prod", "prod", "ClusterUnreachable", "down")
+    seconds = [[replace(LOST, cluster="prod")]] * 20 + [[replace(outage, cluster="prod")]] * 20
+    assert [event.split()[1] for event in events(seconds)] == ["UnderWay"] * 2
+    assert [event.split()[1] for event in events(seconds + [[]] * 20)[2:]] == ["Resolved"] * 2

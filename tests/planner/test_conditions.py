@@ -131,6 +131,8 @@ def test_a_workload_counts_containers() -> None:
     assert (full.status, full.reason) == (True, "MinimumReplicasAvailable")
     unseen = stated(seen(), desired=SERVICE)[ConditionType.AVAILABLE]
     assert (unseen.status, unseen.message) == (False, "no service found")
+    unread = stated(Observed(silent=frozenset({EVERYTHING})), desired=SERVICE)[ConditionType.AVAILABLE]
+    assert (unread.status, unread.message) == (False, "the replica count is unknown")
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import Key, Kind
 from skep.model.state import Condition, ConditionType, Failure, Ledger, Record
-from skep.planner.messages import UNSEEN, EventText, events_between
+from skep.planner.messages import UNREADABLE, UNSEEN, EventText, events_between
 
 WEB = Key(Kind.WORKLOAD, "web")
 WORKERS = Key(Kind.GROUP, "workers")
@@ -120,7 +120,9 @@ def test_a_release_that_failed_is_told_once_with_its_reason() -> None:
     assert events_between(after, after, numbered=False, now_s=NOW_S) == ()
 
 
-@pytest.mark.parametrize(("message", "told"), [("0 of 3", "0 of 3 known to be available"), (UNSEEN, UNSEEN)])
+@pytest.mark.parametrize(
+    ("message", "told"), [("0 of 3", "0 of 3 known to be available"), (UNSEEN, UNSEEN), (UNREADABLE, UNREADABLE)]
+)
 def test_silence_is_not_reported_as_an_outage(message, told):
     after = record(available=False, message=message)
     silent = Condition(ConditionType.UNREACHABLE, True, "", "no manager answers")

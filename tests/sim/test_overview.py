@@ -8,6 +8,7 @@ from unittest.mock import Mock, patch
 import pytest
 import structlog
 
+from skep.cli.top import state as top
 from skep.controller.control_plane import ControlPlane
 from skep.controller.overview import monitor
 from skep.controller.overview.feed import LISTS
@@ -17,6 +18,7 @@ from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention, Overview, OverviewChange
 from skep.planner.problems import Causes
+from tests.cli.top.overviews import as_json
 from tests.fakes.engine import FakeEngine
 from tests.sim.container_run import ContainerScenario, farm
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
@@ -145,6 +147,26 @@ def test_a_hanging_manager_leaves_the_last_known_data(kind: str) -> None:
         await until(sim, within_s=150)
 
     simulated(body, kind)
+
+
+@pytest.mark.parametrize("during_repair", [False, True])
+def test_nothing_is_resolved_while_the_only_manager_is_gone(during_repair: bool) -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        screen, version = top.Overview(), ""
+        if during_repair:
+            sim.world.kill_task("web")
+        for step in range(80):
+            if step == 4:
+                sim.world.vanish(sim.world.group("managers")[0])
+            message = await core.overview(version)
+            screen, version = screen.updated(as_json(message)), message.version
+            assert screen.unresolved() == list(screen.problems.values())
+            await sim.clock.sleep(0.5)
+        assert "cluster/managers" in screen.problems
+        events = await core.events(0, 0)
+        assert not [e for e in events if e.reason == "Resolved" or "no service found" in e.message]
+
+    simulated(body)
 
 
 def test_an_outage_does_not_resolve_other_problems() -> None:

@@ -328,7 +328,8 @@ def _status_lines(found: View, wide: bool) -> list[str]:
     views = [*found["groups"], *found["workloads"]]
     engine = server["engine"] or "none on this host"
     head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", ""]
-    problems = _problem_lines(found.get("problems", ()), wide)  # an older server reports none
+    ready = {view["name"] for view in found["workloads"] if view["converged"]}
+    problems = _problem_lines(found.get("problems", ()), ready, wide)  # an older server reports none
     if not views:
         return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems]
     lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]
@@ -342,20 +343,27 @@ SHOWN = 10
 """Problems under each heading, and services of each problem, unless the output is wide."""
 
 
-def _problem_lines(problems: Sequence[View], wide: bool) -> list[str]:
+NODE_IS_UP = ("NodeDraining", "NodeDrained", "NodePaused", "NodeRecovering")
+"""Problems that affect services without making their replicas unreachable."""
+
+
+def _problem_lines(problems: Sequence[View], ready: set[str], wide: bool) -> list[str]:
     lines, limit = [], None if wide else SHOWN
     for attention, heading in HEADINGS.items():
         if found := [problem for problem in problems if problem["attention"] == attention]:
-            lines += ["", f"{heading}:", *(line for problem in found[:limit] for line in _problem(problem, limit))]
+            lines += ["", f"{heading}:", *(line for one in found[:limit] for line in _problem(one, ready, limit))]
             if limit and len(found) > limit:
                 lines.append(f"  and {len(found) - limit} more: skep status -o wide")
     return lines
 
 
-def _problem(problem: View, limit: int | None) -> list[str]:
+def _problem(problem: View, ready: set[str], limit: int | None) -> list[str]:
+    """`ready` names the workloads that the table shows as Ready. A Swarm notices a failed machine later than skep."""
     now_s = time.time()
     services = [] if problem["kind"] == "workload" else problem["services"]
     more = f" and {len(services) - limit} more" if limit and len(services) > limit else ""
+    if ready.intersection(services) and problem["reason"] not in NODE_IS_UP:
+        more += " (READY above still counts the unreachable replicas)"
     is_yours = problem["attention"] != "under-way"
     pairs = (
         ("Detail", problem["error"]),

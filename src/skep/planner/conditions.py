@@ -18,7 +18,7 @@ from skep.model.state import (
 )
 from skep.planner import members
 from skep.planner.members import LASTING_MAX_S, Census, is_exit_count, proven_s, take
-from skep.planner.messages import REMOVING, UNSEEN, explain_note, explain_retry
+from skep.planner.messages import REMOVING, UNREADABLE, UNSEEN, explain_note, explain_retry
 
 _NOTED = {
     NoteKind.HELD: ConditionType.WAITING,
@@ -123,7 +123,11 @@ def conditions(
     `now_s` is the same moment as `wall_s`, on the planner's clock. `settled` is the last rolled-out generation.
     """
     census = take(desired, observed, ledger)
-    stated = [_available(census, plan), _progressing(desired, census, plan, settled), *_failures(desired, ledger)]
+    stated = [
+        _available(census, observed, plan),
+        _progressing(desired, census, plan, settled),
+        *_failures(desired, ledger),
+    ]
     stated += _from_notes(plan, wall_s - now_s)
     lacks_health = HEALTH in observed.silent and not _is_torn_down(desired, ledger)
     if lacks_health and not any(c.type is ConditionType.UNREACHABLE for c in stated):
@@ -146,11 +150,12 @@ def _since(condition: Condition, before: tuple[bool, float] | None, wall_s: floa
     return before[1] if before is not None and before[0] == condition.status else wall_s
 
 
-def _available(census: Census, plan: Plan) -> Condition:
+def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
+    no_count = UNREADABLE if EVERYTHING in observed.silent else UNSEEN
     if census.desired.once:
         done, left = len(census.desired.done), census.desired.size
         if census.desired.in_place and left and not census.staying:
-            return Condition(ConditionType.COMPLETE, False, "Running", UNSEEN)
+            return Condition(ConditionType.COMPLETE, False, "Running", no_count)
         if census.desired.in_place:
             done = sum(m.completed for m in census.staying)
             left = sum(m.wanted - m.completed for m in census.staying)
@@ -158,7 +163,7 @@ def _available(census: Census, plan: Plan) -> Condition:
         reason = ("Failed" if failed else "Running") if left else "Completed"
         return Condition(ConditionType.COMPLETE, not left, reason, f"{done} of {done + left} have completed")
     if census.desired.in_place and census.desired.size and not census.staying:
-        return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", UNSEEN)
+        return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", no_count)
     ready = sum(m.running for m in census.staying) if census.desired.in_place else census.available
     wanted = sum(m.wanted for m in census.staying) if census.desired.in_place else census.desired.size
     enough = ready >= wanted and bool(census.staying or not census.desired.size)

@@ -52,6 +52,9 @@ FROM_PREVIOUS = "from the previous template: no new replica is available yet"
 UNSEEN = "no service found"
 """Shown in place of the replica counts, which only the service provides."""
 
+UNREADABLE = "the replica count is unknown"
+"""Shown in place of UNSEEN if the services could not be listed."""
+
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
 
@@ -308,7 +311,7 @@ def _available(before: Record, after: Record) -> Iterator[EventText]:
         away = next((c.message for c in after.conditions if c.type is ConditionType.UNREACHABLE and c.status), "")
         seen = (
             now.message
-            if now.message == UNSEEN
+            if now.message in (UNSEEN, UNREADABLE)
             else f"{now.message} {'known to be available' if away else 'available'}"
         )
         yield EventText("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)

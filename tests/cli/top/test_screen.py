@@ -248,3 +248,27 @@ def test_the_complete_frame_omits_nothing() -> None:
     assert set(text.split()) >= {one.id for one in (*FLEET.services, *FLEET.nodes)} | set(PROBLEMS[0].error.split())
     assert sum(map(text.count, "■▪□▫◧◌⊘")) == len(FLEET.replicas)
     assert "…" not in text
+
+
+def test_an_unreadable_cluster_has_unknown_counts_and_no_resolved_problems() -> None:
+    user = User(replace(healthy(), problems=(replace(PROBLEMS[1], cluster="prod"),)))
+    user.receive(change(removed=RemovedItems(problems=(PROBLEMS[1].id,))))
+    user.receive(change(clusters=(ClusterSummary("prod", "swarm", stale=True),)))
+    assert "resolved" not in user.text
+    assert re.search(r"web +\?/8", user.text)
+    assert "Replicas 25/25 last known" in user.text
+
+
+def test_resolved_problems_do_not_push_others_off_the_screen() -> None:
+    urgent = tuple(replace(PROBLEMS[0], id=f"p{n}") for n in range(20))
+    user = User(replace(troubled(), problems=(*urgent, PROBLEMS[1])))
+    user.receive(change(removed=RemovedItems(problems=tuple(one.id for one in urgent))))
+    assert user.text.index("machine lost") < user.text.index("resolved")
+    assert "Needs you" not in user.text
+
+
+@pytest.mark.parametrize(("query", "found"), [("db12", True), ("x7k2p mgr", True), ("db12 wkr", False), ("db", False)])
+def test_a_search_matches_part_of_an_id(query: str, found: bool) -> None:
+    user = User(healthy())
+    user.receive(change(nodes=(replace(healthy().nodes[0], machine="skep-a-db12ab34", node_id="x7k2p9"),)))
+    assert state.Search(user.state.overview, query).nodes == (["mgr-1"] if found else [])

@@ -19,7 +19,10 @@ Subject = tuple[str, str]
 """The kind and ID of an item, such as ("workload", "web")."""
 
 ATTENTIONS = ("needs-you", "under-way", "on-purpose")
+SECTIONS = (*ATTENTIONS, "resolved")
 HEALTHY = frozenset({"old", "running", "completed"})
+ID_WORD_MIN = 4
+"""A shorter search word, such as `db`, would match IDs by chance."""
 RESOLVED_S = 20.0
 """A resolved problem stays on the screen for this long."""
 
@@ -86,10 +89,11 @@ class Overview:
     def _update_problems(self, changed: list[Item], removed: Iterable[str], now_s: float) -> None:
         resolved = [self.problems[id] | {"resolvedSeconds": now_s} for id in removed if id in self.problems]
         problems = _merged(self.problems, resolved + changed, ()).values()
-        covered = {id for one in problems for id in self._covered_by(one)} if resolved else set()
-        replaced = covered & {one["id"] for one in resolved}
+        ended = [one for one in problems if "resolvedSeconds" in one]
+        covered = {id for one in problems for id in self._covered_by(one)} if ended else set()
+        replaced = {one["id"] for one in ended if one["id"] in covered or self.is_stale(one)}
         shown = [one for one in problems if is_shown(one, now_s) and one["id"] not in replaced]
-        shown.sort(key=lambda one: (ATTENTIONS.index(one["attention"]), one["sinceSeconds"], one["id"]))
+        shown.sort(key=lambda one: (SECTIONS.index(section_of(one)), one["sinceSeconds"], one["id"]))
         self.problems = {one["id"]: one for one in shown}
         self.attention = {
             subject: problem["attention"] for problem in reversed(self.unresolved()) for subject in _subjects(problem)
@@ -105,6 +109,10 @@ class Overview:
             *(f"node/{id}" for id in failed),
             *(f"group/{self.nodes[id]['group']}" for id in failed if id in self.nodes),
         ]
+
+    def is_stale(self, item: Item) -> bool:
+        """Whether the item's cluster cannot be read."""
+        return bool(self.clusters.get(item["cluster"], {}).get("stale"))
 
     def unresolved(self) -> list[Item]:
         return [one for one in self.problems.values() if "resolvedSeconds" not in one]
@@ -134,6 +142,11 @@ _ORDERS: dict[str, Callable[[Item], Any]] = {
     ),
     "services": lambda one: (one["cluster"], natural(one["id"])),
 }
+
+
+def section_of(problem: Item) -> str:
+    """The part of the problem list that the problem belongs to."""
+    return "resolved" if "resolvedSeconds" in problem else str(problem["attention"])
 
 
 def is_shown(problem: Item, now_s: float) -> bool:
@@ -189,6 +202,7 @@ class Search:
         self._all = (1 << len(self._words)) - 1
         self._services = self._missing_words(overview.service_texts)
         self._nodes = self._missing_words(overview.node_texts)
+        self._match_ids()
         self.services = _matches(self._services, overview.by_service, "node", self._nodes)
         self.nodes = _matches(self._nodes, overview.by_node, "service", self._services)
 
@@ -198,6 +212,13 @@ class Search:
         for word in self._words:
             masks = [mask << 1 | (word not in text) for mask, text in zip(masks, texts.values(), strict=True)]
         return dict(zip(texts, masks, strict=True))
+
+    def _match_ids(self) -> None:
+        """A word also matches a node if its node ID or machine ID contains it."""
+        for bit, word in enumerate(reversed(self._words)):
+            for id, node in self.overview.nodes.items() if len(word) >= ID_WORD_MIN else ():
+                if word in node["machine"].casefold() or word in node["nodeId"]:
+                    self._nodes[id] &= ~(1 << bit)
 
     @cached_property
     def problems(self) -> list[Item]:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 
 from skep.cli.output import cells, localised
-from skep.cli.top.state import Item, Overview, State
+from skep.cli.top.state import Item, Overview, State, section_of
 from skep.cli.top.symbols import HEADINGS, RESOURCES, SIGNS, ready_count
 from skep.cli.top.text import (
     BOLD,
@@ -62,12 +62,13 @@ def urgent_count(overview: Overview) -> int:
 def totals(overview: Overview) -> list[Line]:
     """The counts of replicas, nodes and managers, and the resources of the ready nodes."""
     parts: list[Line] = []
+    last_known = [(GREY, " last known")] if any(one["stale"] for one in overview.clusters.values()) else []
     if services := overview.services.values():
         count = f"{sum(one['ready'] for one in services)}/{sum(one['desired'] for one in services)}"
-        parts.append([(GREY, "Replicas "), ("", count)])
+        parts.append([(GREY, "Replicas "), ("", count), *last_known])
     ready = [one for one in overview.nodes.values() if one["state"] == "ready"]
     if overview.nodes:
-        parts.append([(GREY, "Nodes "), ("", f"{len(ready)}/{len(overview.nodes)}")])
+        parts.append([(GREY, "Nodes "), ("", f"{len(ready)}/{len(overview.nodes)}"), *last_known])
     swarms = [one for one in overview.clusters.values() if one["managers"] and not one["stale"]]
     if swarms:
         weakest = min(swarms, key=lambda one: one["managersMayFail"])
@@ -90,10 +91,10 @@ class ProblemList:
 
     def draw(self, row: int, selected: str) -> list[Line]:
         problem = self._problems[row]
-        attention = problem["attention"]
-        is_first = not row or self._problems[row - 1]["attention"] != attention
-        heading = [[(BOLD if attention == "needs-you" else GREY, HEADINGS[attention])]] if is_first else []
-        mark = [[(GREEN, "✓") if "resolvedSeconds" in problem else SIGNS[attention]]]
+        section = section_of(problem)
+        has_heading = section in HEADINGS and (not row or section_of(self._problems[row - 1]) != section)
+        heading = [[(BOLD if section == "needs-you" else GREY, HEADINGS[section])]] if has_heading else []
+        mark = [[(GREEN, "✓") if section == "resolved" else SIGNS[section]]]
         if self._width < 60:
             return heading + beside([(mark, 1), (self._body(problem, selected, self._width - 2), self._width - 2)])
         width = self._width - HEADING_WIDTH - 3

@@ -62,18 +62,19 @@ def sign(overview: Overview, subject: Subject) -> Span:
 
 
 def ready_count(overview: Overview, subject: Subject) -> Span:
-    """`5/6` for a workload or group, otherwise an empty text."""
+    """`5/6` for a workload or group, otherwise an empty text. `?/6` if its cluster cannot be read."""
     kind, id = subject
     item = {"workload": overview.services, "group": overview.groups}.get(kind, {}).get(id)
     if item is None:
         return "", ""
     colour, _ = sign(overview, subject)
-    return f"{colour} {BOLD}" if subject in overview.attention else colour, f"{item['ready']}/{item['desired']}"
+    ready = "?" if overview.is_stale(item) else item["ready"]
+    return f"{colour} {BOLD}" if subject in overview.attention else colour, f"{ready}/{item['desired']}"
 
 
 def node_status(overview: Overview, node: Item) -> Span:
     """The most important word about a node, if there is any."""
-    if node["state"] == "ready" and overview.clusters.get(node["cluster"], {}).get("stale"):
+    if node["state"] == "ready" and overview.is_stale(node):
         return f"{AMBER} {BOLD}", "stale"
     word = node["state"] if node["state"] != "ready" else node["availability"]
     if word in {"active", ""}:

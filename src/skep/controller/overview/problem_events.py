@@ -87,6 +87,8 @@ class ProblemEvents:
         self._drop_rediscovered(problems, now_s)
         changed = [id for id, problem in problems.items() if self._is_news(problem)]
         merged = _merged(problems.values(), groups)
+        outages = {problem.subject for problem in problems.values() if problem.kind == "cluster"}
+        merged |= {id for id, (_, problem) in self._reported.items() if problem.cluster in outages}
         changed += [id for id in self._reported if id not in problems and id not in merged]
         self._pending = {id: self._pending.get(id, now_s) for id in changed if id not in self._restored}
         settled = [id for id, since_s in self._pending.items() if now_s - since_s >= SETTLE_S]
@@ -117,7 +119,7 @@ class ProblemEvents:
         del self._pending[id]
         if problem is None:
             key, last = self._reported.pop(id)
-            return ProblemEvent(key, _REASONS[None], f"resolved: {_node_prefix(last)}{last.cause}")
+            return ProblemEvent(key, _REASONS[None], _node_prefix(last) + last.cause)
         key = _key(problem, groups)
         self._reported[id] = key, problem
         return ProblemEvent(key, _REASONS[problem.attention], _message(problem))
