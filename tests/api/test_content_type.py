@@ -60,3 +60,10 @@ def test_where_nothing_is_sent_nothing_needs_a_name(server: Running) -> None:
 
 def test_what_is_too_large_is_told_whatever_it_is_called(server: Running) -> None:
     assert server.ask("POST", "/v1/apply", b" " * (5 * 1024 * 1024), {"Content-Type": FORM}).status == 413
+
+
+@pytest.mark.parametrize("action", ["drain", "activate"])
+def test_node_actions_need_no_body_but_refuse_forms(server: Running, action: str) -> None:
+    path = f"/v1/nodes/w1/{action}"
+    assert server.ask("POST", path).status == 200
+    assert server.ask("POST", path, b"{}", {"Content-Type": FORM}).status == 415

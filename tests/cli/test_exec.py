@@ -91,3 +91,10 @@ def test_the_terminal_is_raw_resized_and_restored(server: Running, front: FrontD
         else:
             terminal.process.send_signal(code - 128)
         assert (terminal.exit_code(), terminal.is_restored) == (code, True)
+
+
+def test_only_an_interactive_session_needs_a_terminal_on_stdin(server: Running, front: FrontDouble) -> None:
+    error = b"skep: stdin is not a terminal, so the session cannot be interactive: remove -t\n"
+    assert run(server, "-it", "web", "sh") == run(server, "-t", "web") == (125, b"", error)
+    assert run(server, "-t", "web", "cat")[0] == 3
+    assert [process.request.tty for process in front.processes] == [True]

@@ -73,7 +73,7 @@ def test_a_command_that_does_not_wait_imports_only_its_own(
     command = [sys.executable, "-c", START, *words]
     run = subprocess.run(command, capture_output=True, env=shell.environ(), timeout=30, check=False)
     assert run.returncode == (1 if words[0] == "plan" else 0), run.stderr
-    brought = set(run.stderr.decode().split())
+    brought = set(run.stderr.decode().splitlines()[-1].split())
     assert brought - {f"skep.cli.{name}" for name in more.split()} - ALWAYS == set()
     assert "skep.cli.client" in brought
 

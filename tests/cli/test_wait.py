@@ -399,11 +399,14 @@ def test_a_name_is_waited_for_until_its_key_is_gone(shell: Shell, front: FrontDo
 
 
 def test_what_is_no_key_is_told(shell: Shell) -> None:
-    for command in (("wait", "workloads/web", "--gone"), ("logs", "workloads/web")):
+    for command, keys in (
+        (("wait", "workloads/web", "--gone"), "group/ID or workload/NAME"),
+        (("logs", "workloads/web"), "group/ID, workload/NAME or cluster/NAME"),
+    ):
         result = shell.skep(*command)
         assert (result.code, result.err) == (
             1,
-            "skep: workloads/web is not a valid key: use group/ID or workload/NAME\n",
+            f"skep: workloads/web is not a valid key: use {keys}\n",
         )
 
 

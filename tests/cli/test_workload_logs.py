@@ -9,6 +9,7 @@ import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -123,14 +124,16 @@ def test_a_terminal_gets_only_colours(shell: Shell, first: LoggingContainer, no_
     assert ESCAPES in shell.skep(*LOGS).out
 
 
-def test_skep_logs_names_this_command_only_on_a_terminal(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_skep_logs_names_this_command_on_stderr(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
     class Terminal(io.StringIO):
         def isatty(self) -> bool:
             return True
 
-    assert shell.skep("logs", "web").err == ""
-    monkeypatch.setattr(io, "StringIO", Terminal)
     assert "run `skep workload logs web`" in shell.skep("logs", "web").err
+    assert "run `skep workload logs web.1`" in shell.skep("logs", "web.1").err
+    assert "run `skep workload logs NAME`" in shell.skep("logs", "web", "--tail", "2").err
+    monkeypatch.setattr(io, "StringIO", Terminal)
+    assert "run `skep workload logs NAME`" in shell.skep("logs").err
     assert shell.skep("logs", "workers").err == shell.skep("logs", "web", "-o", "json").err == ""
 
 
@@ -204,3 +207,14 @@ def test_describe_does_not_wait_for_a_hanging_node(
 @pytest.fixture(autouse=True)
 def slow_host(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(workload_logs, "LAST_LINES_TIMEOUT_S", 60)
+
+
+def test_a_workload_without_started_containers_is_reported(shell: Shell, front: FrontDouble) -> None:
+    container = front.containers.add("web.1")
+    container.replica = replace(container.replica, container="", state="rejected")
+    assert shell.skep(*LOGS) == Result(0, "", "skep: no container of web has started. See `skep status`\n")
+
+
+def test_the_route_explains_the_format_of_since(shell: Shell) -> None:
+    with pytest.raises(Refusal, match="must be a Unix time in seconds"):
+        list(EventStream(Client(shell.socket), "/v1/workloads/web/logs?since=10m"))

@@ -340,7 +340,7 @@ async def test_follow_warns_once_and_continues_after_an_outage(cluster: LogClust
     container.error = cluster.listing_error = None
     assert await viewer.read() == ["during"]
     messages = sorted(one.message for one in viewer.warnings)
-    assert messages == ["cannot look for new replicas: down", "down", "unreadable"]
+    assert messages == ["cannot look for new replicas: down", "node node-a: down", "unreadable"]
 
 
 @scenario

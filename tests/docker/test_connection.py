@@ -226,3 +226,15 @@ def test_a_connection_sends_at_once_and_notices_its_silent_death() -> None:
         assert made.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
         assert made.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
     assert idle + interval * count <= 30
+
+
+async def test_a_truncated_response_is_reported_in_plain_words(tmp_path: Path) -> None:
+    async def hang_up(head: str, writer: asyncio.StreamWriter) -> None:
+        writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n{\r\n")
+        writer.close()
+
+    async with serving(tmp_path / "s", hang_up) as endpoint:
+        engine = DockerEngine(endpoint)
+        with pytest.raises(UnavailableError, match=r": the response was cut off$"):
+            await engine.info()
+        await engine.close()

@@ -63,6 +63,7 @@ def test_each_row_of_describe_leads_to_its_own_engine() -> None:
                 assert (replica.id[:12], replica.node_name) == (row.id, row.node)
                 assert replica in await core.replicas.find(f"{name}.{row.id}")
                 assert (await (await core.node_engines.of_replica(replica)).info()).name == row.node
+                assert await core.replicas.running(f"{replica.name}@{row.node}") == (replica,)
 
     on_clusters(body)
 
@@ -71,6 +72,8 @@ def test_errors_name_the_alternatives() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         for name, kind, text in (
             ("web.9", NotFoundError, "has no replica web.9; running: web.1, web.2, web.3"),
+            ("web.1@other", NotFoundError, "has no replica web.1@other"),
+            ("10.20.0.10", NotFoundError, "10.20.0.10 is an address"),
             ("other.1", NotFoundError, "other"),
             ("idle", RefusedError, "no running replica: see `skep workload describe idle`"),
         ):

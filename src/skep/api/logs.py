@@ -1,5 +1,6 @@
 """The output of a workload's containers, as a resumable stream of server-sent events."""
 
+import re
 import time
 from collections.abc import AsyncIterator
 from decimal import Decimal
@@ -46,12 +47,14 @@ def logs_router(front: ControlPlaneApi) -> APIRouter:
         request: Request,
         follow: bool = False,
         tail: Annotated[int | None, Query(ge=0, le=TAIL_MAX)] = None,
-        since: Annotated[str, Query(pattern=UNIX_TIME)] = "0",
+        since: Annotated[str, Query(json_schema_extra={"pattern": UNIX_TIME})] = "0",
         failed: bool = False,
         last_event_id: Annotated[str, Header()] = "",
     ) -> StreamingResponse:
         """The output of a workload, or of one replica such as `web.3`. tail: the last lines of each container. since: a
         Unix time in seconds. failed: only the container that failed last; cannot be combined with follow."""
+        if not re.fullmatch(UNIX_TIME, since):
+            raise InvalidError([Fault("must be a Unix time in seconds, such as 1800000000 or 1800000000.5", "since")])
         if failed and follow:
             raise InvalidError([Fault("cannot be combined with follow", "failed")])
         options = LogOptions(tail, min(int(Decimal(since) * SECOND_NS), TIME_NS_MAX), follow)

@@ -372,13 +372,15 @@ def _nodes_router(front: ControlPlaneApi) -> APIRouter:
         return await front.nodes(cluster)
 
     @router.post("/{name}/drain", response_model=change, operation_id="drain_node", responses=with_body)
-    async def drain(name: str, body: DrainBody, request: Request) -> NodeChangeView:
+    async def drain(name: str, request: Request, body: DrainBody | None = None) -> NodeChangeView:
         """Start to drain a node. name: its hostname, ID or address, or its machine's ID or logical ID."""
+        body = body or DrainBody()
         return await front.drain(name, body.cluster, who(request), body.why, force=body.force, dry_run=body.dry_run)
 
     @router.post("/{name}/activate", response_model=change, operation_id="activate_node", responses=with_body)
-    async def activate(name: str, body: ActivateBody, request: Request) -> NodeChangeView:
+    async def activate(name: str, request: Request, body: ActivateBody | None = None) -> NodeChangeView:
         """Let a drained or paused node take replicas again. Cancels a drain in progress."""
+        body = body or ActivateBody()
         return await front.activate(name, body.cluster, who(request), body.why)
 
     return router

@@ -337,6 +337,8 @@ def submit(
     Pass a FILE that contains only workloads (- reads stdin), or a NAME with --image. The options --count, --cluster,
     --env and --publish require --image.
 
+    An update replaces the whole spec, so omitted options such as --count return to their defaults.
+
     \b
     Examples:
       skep workload submit web.json --wait

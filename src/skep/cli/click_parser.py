@@ -19,6 +19,28 @@ if TYPE_CHECKING:
 
 HELP_WORDS = {"group": {"name": "workers", "members": "machines"}, "workload": {"name": "web", "members": "replicas"}}
 
+_DRAIN = "To move all replicas off a node and keep new ones away, run `skep drain NODE`."
+_ACTIVATE = "To let a node take replicas again, run `skep activate NODE`."
+_REPLICAS = "To list the replicas of a workload, run `skep workload describe NAME`."
+_DESCRIBE = "Run `skep workload describe NAME`, `skep group describe ID` or `skep cluster describe NAME`."
+
+COMMAND_HINTS = {
+    "cordon": _DRAIN,
+    "uncordon": _ACTIVATE,
+    "service": "skep manages services as workloads. To list them, run `skep workload ls`.",
+    "ps": f"To list workloads, run `skep workload ls`. {_REPLICAS}",
+    "get": "Run `skep status`, `skep workload ls`, `skep group ls` or `skep node ls`.",
+    "describe": _DESCRIBE,
+    "node drain": _DRAIN,
+    "node activate": _ACTIVATE,
+    "node update": "To change a node's availability, run `skep drain NODE` or `skep activate NODE`.",
+    "workload exec": "To run a command in a replica, run `skep exec NAME`.",
+    "workload ps": _REPLICAS,
+}
+"""What to run instead of the commands that users know from docker and kubectl."""
+
+CONTAINER_LOG_OPTIONS = ("--tail", "-n", "--timestamps", "-t", "--no-prefix")
+
 Read = tuple[Command, dict[str, Any]]
 
 
@@ -119,7 +141,12 @@ class TableCommand(click.Command):
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Split off the words after `--`, which Click would treat as positional arguments."""
         args, self._passed = self.row.split(args)
-        return super().parse_args(ctx, args)
+        try:
+            return super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            if self.row.path == ("logs",) and error.option_name in CONTAINER_LOG_OPTIONS:
+                ctx.fail(f"{error.message} For the output of containers, run `skep workload logs NAME`.")
+            raise
 
     def make_context(self, *args: Any, **options: Any) -> click.Context:
         try:
@@ -157,7 +184,10 @@ class TableGroup(click.Group):
         try:
             return super().resolve_command(ctx, args)
         except click.NoSuchCommand as error:
-            raise click.NoSuchCommand(error.command_name, possibilities=self._rows, ctx=ctx) from error
+            if hint := COMMAND_HINTS.get(" ".join((*self._path, error.command_name))):
+                ctx.fail(f"{error.message} {hint}")
+            names = [name for name in self._rows if name != "down"]  # too destructive to suggest
+            raise click.NoSuchCommand(error.command_name, possibilities=names, ctx=ctx) from error
 
 
 @click.version_option(skep.__version__, message="%(prog)s %(version)s")

@@ -64,6 +64,9 @@ def exec_command(
         raise Failure(f"{name!r} is not a workload or a replica, such as web or web.3")
     _open_standard_streams()
     has_keyboard = os.isatty(STDIN)
+    if tty and not has_keyboard and (interactive or not command):
+        # A terminal cannot signal the end of the input reliably, so a shell would wait forever.
+        raise Failure("stdin is not a terminal, so the session cannot be interactive: remove -t")
     tty = tty or (not no_tty and has_keyboard and os.isatty(STDOUT))
     # In `skep exec web -- cat log | less`, the keyboard belongs to less.
     stdin = interactive or tty or not has_keyboard or not command

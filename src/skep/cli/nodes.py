@@ -105,6 +105,7 @@ def activate(client: Client, name: str, cluster: str, why: str, form: str) -> No
 
 
 def _path(name: str, action: str) -> str:
+    name = name.removeprefix("node/")
     if not name or "/" in name:
         raise Failure(f"{name!r} is not a node's hostname, ID or address. List the nodes with `skep node ls`")
     return f"/v1/nodes/{quoted(name)}/{action}"

@@ -221,17 +221,32 @@ def full_key(client: Client, text: str) -> str:
     return found
 
 
+def event_key(client: Client, text: str) -> str:
+    """Like `full_key`, for `skep logs`: accepts clusters, and names the right command for a replica."""
+    kind, slash, name = text.partition("/")
+    if slash:
+        if kind not in {"group", "workload", "cluster"} or not name:
+            raise Failure(f"{text} is not a valid key: use group/ID, workload/NAME or cluster/NAME")
+        return text
+    views = _views(client) if "." in text else ()
+    if not key_named(views, text) and any(f"workload/{text}".startswith(f"{view['key']}.") for view in views):
+        raise Failure(f"for the output of a replica, run `skep workload logs {text}`")
+    return full_key(client, text)
+
+
 def similar_name(views: Iterable[View], text: str) -> str:
     """The suggestion for an unknown name or key, or an empty string."""
     kind, _, name = text.rpartition("/")
     return did_you_mean(name, (view["name"] for view in views if kind in ("", view["kind"])))
 
 
-def warn_if_misspelt(client: Client, key: str) -> None:
-    """Warn if the key is unknown and resembles a known one. It is no error, because it may name a deleted object."""
+def warn_if_misspelt(client: Client, key: str) -> bool:
+    """Warn and return True if an unknown key resembles a known one. It is no error: it may name a deleted object."""
     views = _views(client)
     if all(view["key"] != key for view in views) and (hint := similar_name(views, key)):
         print(f"skep: there is no {plain(key)}{hint}", file=sys.stderr)
+        return True
+    return False
 
 
 def key_named(views: Iterable[View], name: str) -> str:

@@ -231,18 +231,18 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
       skep logs web --follow
       skep logs --since 10m
     """
-    from skep.cli.resources import full_key, warn_if_misspelt  # noqa: PLC0415
+    from skep.cli.resources import event_key, warn_if_misspelt  # noqa: PLC0415
 
-    named = full_key(client, key) if key and not key.startswith("cluster/") else key
-    if form == "table" and not named.startswith(("group/", "cluster/")) and sys.stdout.isatty() and sys.stderr.isatty():
+    named = event_key(client, key) if key else ""
+    found = [] if follow else _read(client, named, since)
+    is_misspelt = not follow and not found and "/" in key and warn_if_misspelt(client, key)
+    needs_hint = named.startswith("workload/") if named else sys.stdout.isatty() and sys.stderr.isatty()
+    if form == "table" and needs_hint and not is_misspelt:
         command = f"skep workload logs {plain(named.removeprefix('workload/')) or 'NAME'}"
         sys.stderr.write(f"These are skep's decisions. For the output of containers, run `{command}`.\n")
     if follow:
         _follow(client, named, since, form)
         return
-    found = _read(client, named, since)
-    if not found and "/" in key:
-        warn_if_misspelt(client, key)
     emit(found, form, lambda: _EventColumns().lines(found))
 
 

@@ -60,8 +60,10 @@ def logs(
     printer, code = _Printer(prefix=not no_prefix, timestamps=timestamps), 0
     if follow:
         _close_with_stdout(stream)
-    for kind, data in _resuming(stream, follow):
+    for index, (kind, data) in enumerate(_resuming(stream, follow)):
         if kind == "sources":
+            if index == 0 and not data:
+                _notify(f"no container of {name} has started{'; waiting' if follow else ''}. See `skep status`")
             printer.add_sources(data)
         elif kind == "lines" and form == "json":
             _write(sys.stdout, [write_json(line) for line in data])

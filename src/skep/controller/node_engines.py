@@ -4,6 +4,7 @@ A Swarm manager cannot exec into a container on another node or read its statist
 engine.
 """
 
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -84,14 +85,17 @@ class Replicas:
 
         Both parts may contain dots, so the longest existing workload name wins.
         """
-        workload = name
+        workload = name.partition("@")[0]
         while "." in workload and await self._catalog.get(Key(Kind.WORKLOAD, workload)) is None:
             workload = workload.rpartition(".")[0]
-        document = await self._catalog.require(Key(Kind.WORKLOAD, workload))
+        key = Key(Kind.WORKLOAD, workload)
+        if re.fullmatch(r"\d+(\.\d+){3}", name) and await self._catalog.get(key) is None:
+            raise NotFoundError(f"{name} is an address: name a workload or a replica, such as web, web.3 or web.NODE")
+        document = await self._catalog.require(key)
         return document.key, name[len(workload) + 1 :]
 
     async def find(self, name: str) -> tuple[Replica, ...]:
-        """Return the containers and tasks of `web`, `web.3`, `web.NODE` or `web.ID`, including exited ones.
+        """Return the containers and tasks of `web`, `web.3[@NODE]`, `web.NODE` or `web.ID`, including exited ones.
 
         They are sorted by replica, oldest first. Raises NotFoundError for an unknown workload or replica.
         """
@@ -99,7 +103,8 @@ class Replicas:
         replicas = await self.of_workload(key)
         if not selector:
             return replicas
-        found = [r for r in replicas if r.name == name] or [r for r in replicas if _matches(r, selector)]
+        found = [r for r in replicas if name in (r.name, f"{r.name}@{r.node_name}")]
+        found = found or [r for r in replicas if _matches(r, selector)]
         if not found:
             raise NotFoundError(f"{key} has no replica {name}; {_running_names(replicas)}")
         return tuple(found)

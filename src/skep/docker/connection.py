@@ -456,6 +456,8 @@ class Connection:
             raise self._unavailable(what, error, "no response in time") from error
         except (aiohttp.ClientConnectionError, TooLongError) as error:
             raise self._unavailable(what, error, str(error)) from error
+        except aiohttp.ClientPayloadError as error:
+            raise self._unavailable(what, error, "the response was cut off") from error
         except (aiohttp.ClientError, OSError, ValueError, RecursionError) as error:
             raise self._unavailable(what, error, f"{type(error).__name__}: {error}") from error
 

@@ -15,7 +15,7 @@ from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.cursor import Position
 from skep.controller.node_engines import Replica
 from skep.model.engine import EXITED_STATES
-from skep.model.errors import NotFoundError, RejectedError, SkepError
+from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.logs import SECOND_NS, LogLine, LogOptions, LogSource
 from skep.ports import Clock
 
@@ -135,7 +135,9 @@ class LogReader:
                 self._read_to.finished = True
             except SkepError as error:
                 if not self._has_warned:
-                    self._context.warn(self._replica.name, str(error))
+                    node = f"node {self._replica.node_name}"
+                    needs_node = isinstance(error, UnavailableError) and node not in str(error)
+                    self._context.warn(self._replica.name, f"{node}: {error}" if needs_node else str(error))
                 self._has_warned, self.unreadable = True, isinstance(error, RejectedError)
                 if self._context.options.follow and self._listed and not self.unreadable:
                     self._leave_backlog()

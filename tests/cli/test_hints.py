@@ -1,0 +1,28 @@
+"""Help for users who bring habits from docker and kubectl."""
+
+import re
+
+import pytest
+
+from skep.cli.click_parser import COMMAND_HINTS
+from tests.api.front_double import FrontDouble
+from tests.cli.shell import Shell
+
+
+@pytest.mark.parametrize("command", COMMAND_HINTS)
+def test_a_foreign_command_points_to_existing_ones(shell: Shell, command: str) -> None:
+    suggested = re.findall(r"`skep ([a-z ]+)", shell.skep(*command.split(), "x").err)
+    assert {shell.skep(*words.split(), "--help").code for words in suggested} == {0}
+
+
+def test_down_is_never_suggested(shell: Shell) -> None:
+    assert "down" not in shell.skep("done").err
+
+
+def test_a_node_may_be_named_with_its_kind(shell: Shell, front: FrontDouble) -> None:
+    assert shell.skep("activate", "node/w1").code == shell.skep("drain", "node/w1", "--detach").code == 0
+    assert front.drains == [("w1", "", False, False)]
+
+
+def test_the_help_of_submit_says_that_it_replaces_the_spec(shell: Shell) -> None:
+    assert "replaces the whole spec" in shell.skep("workload", "submit", "--help").out
