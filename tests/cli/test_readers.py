@@ -37,7 +37,7 @@ WORDS = (
     "é",
     "",
 )
-TEXTS = {"duration": "90s", "since": "10m", "count": "3", "days": "3"}
+TEXTS = {"duration": "90s", "since": "10m", "count": "3", "days": "3", "log_start": "10m", "tail": "3"}
 
 
 def _text(one: Parameter) -> str:
