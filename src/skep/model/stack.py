@@ -1,0 +1,78 @@
+"""The parts of a stack. Each holds the Engine API body that `docker stack deploy` would send for it."""
+
+from dataclasses import dataclass, field
+from typing import Literal
+
+from skep.model.json import JsonObject
+
+NAMESPACE_LABEL = "com.docker.stack.namespace"
+"""The stack's name. `docker stack` and Portainer find a stack's objects by this label."""
+
+IMAGE_LABEL = "com.docker.stack.image"
+"""A service's image as written in the stack file."""
+
+ResolveImage = Literal["always", "changed", "never"]
+
+
+@dataclass(frozen=True, slots=True)
+class Dependency:
+    """An entry of `depends_on`. `service` is a short name, as in the file."""
+
+    service: str
+    condition: Literal["started", "healthy", "completed"] = "started"
+    required: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class StackService:
+    """A service, by its short name.
+
+    body: the service spec. It refers to networks, configs and secrets by name, without IDs.
+    engine_only: workload fields that a Swarm has no place for, such as `Devices`, in the form of a workload spec.
+    """
+
+    name: str
+    body: JsonObject = field(repr=False)
+    depends_on: tuple[Dependency, ...] = ()
+    engine_only: JsonObject = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class StackData:
+    """A config or secret, by the name that services refer to.
+
+    body: the create request without `Data`.
+    content: set only on its way from the client to the cluster. It is never part of a stored spec.
+    digest: identifies the content. The server sets it, with a keyed hash for secrets.
+    deployed_as: its name on the cluster, which has a hash appended once the content has changed. The server sets it.
+    """
+
+    name: str
+    body: JsonObject
+    content: bytes | None = field(default=None, repr=False, compare=False)
+    digest: str = ""
+    deployed_as: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StackContents:
+    """The objects that stack files define, each sorted by name. Anything else that a service refers to is external."""
+
+    services: tuple[StackService, ...] = ()
+    networks: tuple[JsonObject, ...] = ()
+    configs: tuple[StackData, ...] = ()
+    secrets: tuple[StackData, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class StackOrigin:
+    """Marks a workload as a service of a stack.
+
+    A Swarm gets `body` instead of a spec rendered from the workload's fields. Swarm restarts tasks even if a template
+    differs only in empty parts, so only Docker's exact form lets skep and Docker take over from each other.
+    """
+
+    stack: str
+    service: str
+    body: JsonObject = field(repr=False, hash=False)
+    resolve_image: ResolveImage = "always"
