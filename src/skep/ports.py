@@ -29,6 +29,7 @@ from skep.model.json import JsonObject, RawJson
 from skep.model.logs import LogLine, LogOptions
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
+from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectRef
 from skep.model.state import ClusterState, Desired, Entry, Member, Observed, Phase, Role
 
 Advance = Callable[[Phase], Awaitable[None]]
@@ -137,6 +138,19 @@ class Engine(Protocol):
 
     async def config_ids(self) -> Mapping[str, str]: ...
     async def network_ids(self) -> Mapping[str, str]: ...
+    async def cluster_objects(self, kind: ObjectKind) -> Sequence[ClusterObject]:
+        """All objects of a kind. Networks can be listed on any engine, and include its local ones."""
+
+    async def create_data(self, kind: DataKind, body: JsonObject, content: bytes | None) -> str:
+        """Create a config or secret and return its ID. ConflictError if the name is taken."""
+
+    async def has_content(self, data: ClusterObject, content: bytes) -> bool:
+        """Whether a config or secret has this content. Changes nothing."""
+
+    async def set_data_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None: ...
+    async def remove_data(self, data: ClusterObject) -> None:
+        """Succeeds if the config or secret is missing. ConflictError while a service uses it."""
+
     async def resolve_digest(self, image: str) -> str | None:
         """The registry's current `name@sha256:…`; None if no registry provides it."""
 
@@ -166,7 +180,7 @@ class Engine(Protocol):
 
     async def create_network(self, body: JsonObject) -> str: ...
     async def remove_network(self, network: str) -> None:
-        """Succeeds if the network is missing. ConflictError while containers use it."""
+        """Succeeds if the network is missing. ConflictError while containers or services use it."""
 
     async def image_ids(self) -> Mapping[str, str]:
         """`name:tag` to image ID, for all tagged images."""
@@ -443,6 +457,31 @@ class Actuator(Protocol):
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None: ...
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """Drain if the entry's kind requires it, then destroy. Resumes at the entry's phase."""
+
+
+class ObjectDriver(Protocol):
+    """Reads and changes the networks, configs and secrets of one cluster, on behalf of one stack."""
+
+    async def objects(self) -> Sequence[ClusterObject]:
+        """The stack's objects, and all others that its services could refer to."""
+
+    async def users(self) -> Mapping[ObjectRef, Collection[str]]:
+        """The names of the services or containers that need each object, now or for a rollback."""
+
+    def network_body(self, body: JsonObject) -> JsonObject:
+        """Adapt a stack's network to this kind of cluster. `create` receives the result."""
+
+    async def has_content(self, data: ClusterObject, content: bytes) -> bool:
+        """Whether a config or secret has this content. Changes nothing."""
+
+    async def create(self, kind: ObjectKind, body: JsonObject, content: bytes | None) -> None:
+        """Create the object with the `Name` and `Labels` of `body`. ConflictError if the name is taken."""
+
+    async def set_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None:
+        """Replace the labels of a config or secret."""
+
+    async def remove(self, found: ClusterObject) -> None:
+        """Succeeds if the object is missing. ConflictError while it is in use."""
 
 
 class Secrets(Protocol):

@@ -41,7 +41,17 @@ def test_a_key_is_forgotten_as_by_free(server: Running, front: FrontDouble, plur
     path, generation = f"/v1/{plural}/{key.partition('/')[2]}", {"group/workers": 1, "workload/web": 3}[key]
     assert server.request("DELETE", f"{path}?orphan=true&cascade=false&why=x") == (
         200,
-        [{"key": key, "change": "freed", "generation": generation, "changed": [], "fields": [], "effects": []}],
+        [
+            {
+                "key": key,
+                "change": "freed",
+                "generation": generation,
+                "changed": [],
+                "fields": [],
+                "effects": [],
+                "stack": None,
+            }
+        ],
     )
     assert front.reasons == ["x"]
     assert server.request("DELETE", f"{path}?orphan=true")[0] == 404

@@ -66,6 +66,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "changed": ["Count 5 -> 3"],
                 "fields": [{"field": "Count", "change": "changed", "old": "5", "new": "3", "secret": False}],
                 "effects": [effect("remove", 2), effect("keep", 3)],
+                "stack": None,
             },
             {
                 "key": "workload/new",
@@ -74,6 +75,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "changed": [],
                 "fields": [],
                 "effects": [effect("create", 1)],
+                "stack": None,
             },
         ],
     )
@@ -116,6 +118,7 @@ def test_plan_tells_actions_and_changes_nothing(server: Running) -> None:
             "changed": [],
             "fields": [],
             "effects": [effect("create", 1)],
+            "stack": None,
         }
     ]
     assert server.request("GET", "/v1/workloads/new")[0] == 404

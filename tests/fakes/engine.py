@@ -8,6 +8,7 @@ from skep.model.engine import EngineEvent, EngineInfo, JoinTokens, Node, Service
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest
 from skep.model.json import JsonObject
+from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
 from skep.model.state import Role
 from tests.fakes.engine_calls import SCHEME, Filters, Net
 from tests.fakes.engine_local import LocalCalls
@@ -161,15 +162,46 @@ class FakeEngine(LocalCalls):
         return [task for task in swarm.services.tasks() if _matches(filters, _task_facts(task, names))]
 
     async def secret_ids(self) -> Mapping[str, str]:
-        await self._read_swarm()
-        return {}
+        return (await self._read_swarm()).objects.ids("secret")
 
     async def config_ids(self) -> Mapping[str, str]:
-        await self._read_swarm()
-        return {}
+        return (await self._read_swarm()).objects.ids("config")
 
     async def network_ids(self) -> Mapping[str, str]:
-        return dict((await self._read_swarm()).networks)
+        swarm = await self._read_swarm()
+        return swarm.networks | swarm.objects.ids("network")
+
+    async def cluster_objects(self, kind: ObjectKind) -> Sequence[ClusterObject]:
+        if kind != "network":
+            return (await self._read_swarm()).objects.listed(kind)
+        host = await self._reach()
+        local = [
+            ClusterObject(kind, one.name, one.id, one.labels, {"Driver": one.driver, "Scope": "local"})
+            for one in host.networks.values()
+        ]
+        return local + (host.swarm.objects.listed(kind) if host.swarm else [])
+
+    def _create_network(self, host: Host, body: JsonObject) -> str:
+        if body.get("Driver") == "overlay":
+            return _manager(host).objects.create("network", body)
+        return super()._create_network(host, body)
+
+    def _remove_network(self, host: Host, network: str) -> None:
+        if host.swarm is not None:
+            host.swarm.objects.remove("network", network)
+        super()._remove_network(host, network)
+
+    async def create_data(self, kind: DataKind, body: JsonObject, content: bytes | None) -> str:
+        return await self._manage(f"create {kind}", lambda swarm: swarm.objects.create(kind, body, content))
+
+    async def has_content(self, data: ClusterObject, content: bytes) -> bool:
+        return (await self._read_swarm()).objects.contents.get(data.id) == content
+
+    async def set_data_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None:
+        await self._manage(f"update {data.kind}", lambda swarm: swarm.objects.set_labels(data, labels))
+
+    async def remove_data(self, data: ClusterObject) -> None:
+        await self._manage(f"remove {data.kind}", lambda swarm: swarm.objects.remove(data.kind, data.id))
 
     async def resolve_digest(self, image: str) -> str | None:
         await self._reach()

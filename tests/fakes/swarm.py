@@ -8,6 +8,7 @@ from skep.model.errors import ConflictError, NotFoundError, RejectedError, Unava
 from tests.fakes.host import Host
 from tests.fakes.kernel import Kernel
 from tests.fakes.services import Orchestrator
+from tests.fakes.swarm_objects import SimObjects
 
 NO_LEADER = (
     "rpc error: code = Unknown desc = The swarm does not have a leader. It's possible that too few managers are online."
@@ -55,6 +56,7 @@ class SimSwarm:
         # A Swarm has IDs of its own for the networks that each node has.
         self.networks = {name: f"{name}-of-{self.id}" for name in ("bridge", "host", "ingress")}
         self.services = Orchestrator(self)
+        self.objects = SimObjects(self)
         self._electing = False
         self._leader_lost_s = 0.0
         self._secrets = {role: kernel.identity() for role in ("worker", "manager")}

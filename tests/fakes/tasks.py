@@ -141,6 +141,7 @@ def shown_service(service: SimService) -> Service:
         created_s=service.created_s,
         update_began_s=service.update_began_s,
         template=service.template,
+        previous_spec=service.previous,
     )
 
 

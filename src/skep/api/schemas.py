@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import fields, is_dataclass
 from email.message import Message
 from functools import lru_cache
-from types import GenericAlias
+from types import GenericAlias, UnionType
 from typing import Annotated, Any, Literal, NoReturn, get_args, get_origin, get_type_hints
 
 from fastapi import HTTPException, Request, Response
@@ -158,7 +158,9 @@ def answers(view: type) -> GenericAlias:
 
 
 def _body_type(hint: Any) -> Any:
-    """Map dataclasses to response schemas, also inside tuples."""
+    """Map dataclasses to response schemas, also inside tuples and optional fields."""
+    if isinstance(hint, UnionType) and is_dataclass(get_args(hint)[0]):
+        return _body_type(get_args(hint)[0]) | None
     if get_origin(hint) is tuple:
         return GenericAlias(tuple, (_body_type(get_args(hint)[0]), ...))
     return answer(hint) if isinstance(hint, type) and is_dataclass(hint) else hint

@@ -690,6 +690,7 @@ class ServiceAnswer(Struct, rename="pascal"):
     version: _Version = _NO_VERSION
     created_at: str = ""
     update_status: _UpdateStatus | None = None
+    previous_spec: dict[str, Any] | None = None
 
 
 def read_service(answer: ServiceAnswer) -> Service:
@@ -707,6 +708,7 @@ def read_service(answer: ServiceAnswer) -> Service:
         update_began_s=unix_s(update.started_at) if update.started_at else 0.0,
         template=_hash_of(answer.spec.get("TaskTemplate")),
         placement=_hash_of(answer.spec.get("TaskTemplate"), _PLACED),
+        previous_spec=answer.previous_spec,
     )
 
 
@@ -903,6 +905,11 @@ def start_kind(status: int, message: str) -> type[SkepError]:
     """Classifies a failed start. A 404 can also mean a missing dependency (`network x not found`)."""
     kind = answer_kind(status, message)
     return RejectedError if kind is NotFoundError and not message.startswith("No such container") else kind
+
+
+def in_use_kind(status: int, message: str) -> type[SkepError]:
+    """Classifies a failed removal of a network, config or secret."""
+    return ConflictError if "is in use by" in message else answer_kind(status, message)
 
 
 def service_kind(status: int, message: str) -> type[SkepError]:

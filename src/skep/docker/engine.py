@@ -39,6 +39,7 @@ from skep.docker.decode import (
 )
 from skep.docker.exec import DockerProcess, run_exec
 from skep.docker.logs import LogCalls
+from skep.docker.objects import ObjectCalls
 from skep.docker.registry_auth import Credentials
 from skep.docker.routes import Access
 from skep.http_client import MIB
@@ -204,13 +205,6 @@ class _CreatedService(Struct):
     ID: str
 
 
-class _ServiceHistory(Struct, rename="pascal"):
-    """A service with the spec that it had before its last update."""
-
-    spec: dict[str, Any]
-    previous_spec: dict[str, Any] | None = None
-
-
 class ServiceCalls:
     """Service calls. They raise UnavailableError unless the engine is a manager."""
 
@@ -262,7 +256,7 @@ class ServiceCalls:
 
     async def earlier_specs(self, service: str) -> Mapping[str, JsonObject]:
         what = f"read the earlier specs of service {service}"
-        answer = await self._http.read(what, f"services/{quote(service)}", _ServiceHistory)
+        answer = await self._http.read(what, f"services/{quote(service)}", decode.ServiceAnswer)
         tasks = await self._http.read(what, "tasks", list[decode.TaskAnswer], filters_query({"service": [service]}))
         # Tasks of one template may differ in their placement. The last one wins, so it must be one that found a node.
         tasks.sort(key=lambda task: (task.status.state == "running", bool(task.node_id), task.created_at))
@@ -419,7 +413,7 @@ class _ImageConfig(Struct):
     Config: dict[str, Any] | None = None
 
 
-class DockerEngine(ServiceCalls, SwarmCalls, ImageCalls, LogCalls):
+class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
     """One Docker Engine, usually created by DockerEngines. The owner must close it."""
 
     def __init__(
@@ -578,7 +572,7 @@ class DockerEngine(ServiceCalls, SwarmCalls, ImageCalls, LogCalls):
         return (await self._http.create(what, "networks/create", _Created, body={"CheckDuplicate": True, **body})).Id
 
     async def remove_network(self, network: str) -> None:
-        await self._http.remove(f"remove network {network}", f"networks/{quote(network)}")
+        await self._http.remove(f"remove network {network}", f"networks/{quote(network)}", meaning=decode.in_use_kind)
 
 
 def _label_filters(labels: Mapping[str, str]) -> list[tuple[str, str]]:

@@ -101,7 +101,7 @@ class Service:
     """A Swarm service with its live `spec`. Before the first update, `update_state` is empty and `update_began_s` 0.
 
     `template` hashes the task template, and is empty if unknown. `placement` is hashed separately, because a change of
-    placement alone replaces no tasks (W39).
+    placement alone replaces no tasks (W39). `previous_spec` is the spec that a rollback by the Swarm would restore.
     """
 
     id: str
@@ -115,6 +115,7 @@ class Service:
     update_began_s: float = 0.0
     template: str = ""
     placement: str = ""
+    previous_spec: JsonObject | None = field(default=None, repr=False)
 
 
 EXITED_STATES = frozenset({"complete", "failed", "rejected"})

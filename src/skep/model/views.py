@@ -154,9 +154,65 @@ class EffectView:
 
 
 @dataclass(frozen=True, slots=True)
+class ServicePlanView:
+    """The effect of a deploy on one service of a stack.
+
+    `change` is created, configured, adopted, unchanged, removed or orphaned (in no file, but kept without prune).
+    `fields` compares the files with the running service. `restarts` of its current `replicas` are replaced.
+    """
+
+    name: str
+    change: str
+    fields: tuple[FieldView, ...] = ()
+    replicas: int = 0
+    restarts: int = 0
+    note: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectPlanView:
+    """The effect of a deploy on a network, config or secret. `deployedAs` is its name on the cluster.
+
+    `change` is created, rotated (other content under another name), configured (other labels), unchanged, removed,
+    orphaned (in no file, but kept) or differs (a network that stays as it is, although `fields` differ).
+    """
+
+    kind: str
+    name: str
+    change: str
+    deployed_as: str = ""
+    fields: tuple[FieldView, ...] = ()
+    note: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class StackTotalsView:
+    """The number of services with each change. `restarted` services replace `restarts` replicas in all."""
+
+    created: int = 0
+    configured: int = 0
+    adopted: int = 0
+    unchanged: int = 0
+    removed: int = 0
+    orphaned: int = 0
+    restarted: int = 0
+    restarts: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class StackPlanView:
+    """The effects of deploying a stack, compared with the live cluster."""
+
+    services: tuple[ServicePlanView, ...] = ()
+    objects: tuple[ObjectPlanView, ...] = ()
+    totals: StackTotalsView = StackTotalsView()
+    notes: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class PlanView:
     """The plan for one object. `change` is created, configured, unchanged or removed. `changed`, `fields` and `effects`
-    are the same as in the ChangeView of an apply."""
+    are the same as in the ChangeView of an apply, and so is `stack`, which is null for other kinds."""
 
     key: str
     change: str
@@ -165,12 +221,13 @@ class PlanView:
     changed: tuple[str, ...] = ()
     fields: tuple[FieldView, ...] = ()
     effects: tuple[EffectView, ...] = ()
+    stack: StackPlanView | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ChangeView:
     """The result of an apply or delete for one object. `changed` summarises the differences, `fields` gives their
-    values, and `effects` says how members are affected."""
+    values, and `effects` says how members are affected. `stack` is set for the deploy of a stack."""
 
     key: str
     change: str
@@ -178,6 +235,7 @@ class ChangeView:
     changed: tuple[str, ...] = ()
     fields: tuple[FieldView, ...] = ()
     effects: tuple[EffectView, ...] = ()
+    stack: StackPlanView | None = None
 
 
 @dataclass(frozen=True, slots=True)
