@@ -108,7 +108,7 @@ async def test_a_group_is_reconciled_with_all_specs_and_a_workload_with_those_of
     group, workload = [await specs.write(key, web(1), ANN, uid="u") for key in (WORKERS, WEB)]
     assert await specs.for_reconcile(WORKERS) == (group, (group, workload))
     assert await specs.for_reconcile(WEB) == (workload, (group,))
-    assert [(await specs.for_reconcile(Key(kind, "missing")))[0] for kind in Kind] == [None, None]
+    assert [(await specs.for_reconcile(Key(kind, "missing")))[0] for kind in Kind] == [None] * len(Kind)
 
 
 class Yielding(MemoryStore):

@@ -160,7 +160,7 @@ BAD_WORKLOADS = [
         ],
     ),
     (WORKLOAD % "Image: x", ["a.yaml:4: Image: is written twice (first on line 2)"]),
-    (WORKLOAD % "Kind: group2", ["a.yaml:4: Kind: must be group or workload"]),
+    (WORKLOAD % "Kind: group2", ["a.yaml:4: Kind: must be group, workload or stack"]),
     (WORKLOAD % 'Command: "a \'b"', ["a.yaml:4: Command: can't be split into words: No closing quotation"]),
     (WORKLOAD % "Env: {A: 1}", ["a.yaml:4: Env.A: must be a string, not a number: put it in quotes"]),
     (

@@ -271,7 +271,7 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     app.include_router(stream_router(front), prefix="/v1")
     app.include_router(logs_router(front), prefix="/v1")
     app.include_router(overview_router(front), prefix="/v1")
-    for kind in Kind:
+    for kind in (Kind.GROUP, Kind.WORKLOAD):
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
     add_exec_routes(app, front)
@@ -324,7 +324,7 @@ def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
     @router.get("/status", response_model=answer(Status), operation_id="status")
     async def status(fresh: bool = False) -> Response:
         listed = await front.listed(None, fresh)
-        groups, workloads = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
+        groups, workloads = [await listing.parts(kind, only(kind, listed)) for kind in (Kind.GROUP, Kind.WORKLOAD)]
         server = answer(Info).model_validate(front.info()).model_dump_json(by_alias=True).encode()
         last = b',"problems":%b}' % await json_array(await front.problems())
         return _json(b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, last)

@@ -428,7 +428,7 @@ class Validator:
         for one in parsed:
             if isinstance(one.spec, GroupSpec):
                 faults += await self._group(one, one.spec)
-            else:
+            elif isinstance(one.spec, WorkloadSpec):
                 refused = faults_on(kinds.get(one.spec.key, ClusterKind.UNKNOWN), one.spec)
                 faults += [self._placed(one, fault) for fault in refused]
             # Large properties are slow to validate, so yield between specs.
@@ -643,7 +643,9 @@ class ConflictCheck:
         world = {document.key: document for document in stored}
         world |= {s.key: SpecDocument(s.key, "", 0, False, to_json(s), ()) for s in applied}
         return {
-            place.key.name: place.cluster for place in self._topology.places(_in_order(world)) if place.role is None
+            place.key.name: place.cluster
+            for place in self._topology.places(_in_order(world))
+            if place.key.kind is Kind.WORKLOAD
         }
 
     async def _is_swarm(self, cluster: str) -> bool:

@@ -329,7 +329,7 @@ class Place:
     """An object's cluster and role.
 
     cluster: empty if unknown, or if the group joins none of skep's clusters.
-    role: None for workloads.
+    role: None for workloads and stacks.
     unclear: several clusters exist, and neither the spec nor existing members select one.
     """
 
@@ -367,7 +367,7 @@ class Topology:
         if document.fault and made_in:
             # Among groups, only workers record `made_in`.
             return Place(document.key, made_in, role or _worker(document.key), document.removed)
-        if made_in and (named is None or document.key.kind is Kind.WORKLOAD):
+        if made_in and (named is None or document.key.kind is not Kind.GROUP):
             return Place(document.key, made_in, role, document.removed)
         if named is not None:
             return Place(document.key, named, role, document.removed)
@@ -475,7 +475,7 @@ def why_astray(place: Place, record: Record, names: Sequence[str]) -> str:
 def removed_first(place: Place, places: Sequence[Place]) -> str:
     """Name the objects to delete before this group. The order is workloads, workers, managers (N40)."""
     others = [p for p in places if p.cluster == place.cluster and p.key != place.key and place.cluster]
-    first = [p for p in others if p.key.kind is Kind.WORKLOAD and p.removed]
+    first = [p for p in others if p.key.kind is not Kind.GROUP and p.removed]
     if place.role is Role.MANAGER:
         first = others
     return f"{', '.join(str(p.key) for p in first)} must be deleted first" if first else ""

@@ -15,7 +15,7 @@ from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
-from skep.model.spec import Allocation, Key, Kind, Spec, WorkloadSpec
+from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Record, Role
 from skep.model.views import PLAIN, ApplyOptions, ChangeView
 from skep.planner.messages import explain_field
@@ -330,6 +330,8 @@ def _changed_too_often(key: Key) -> ConflictError:
 
 
 def _scaled(spec: Spec, count: int) -> Spec:
+    if isinstance(spec, StackSpec):
+        raise RefusedError(f"a stack has no count. Scale a service with `skep workload scale {spec.name}_SERVICE`")
     if isinstance(spec, WorkloadSpec):
         if spec.mode == "global":
             raise RefusedError(f"workload {spec.name} is global: it has one container on each node, and no count")

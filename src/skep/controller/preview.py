@@ -10,7 +10,7 @@ from skep.controller.reconciler import LastReconcile, Reconciler
 from skep.controller.repository import SpecCatalog, is_unchanged, next_document
 from skep.controller.revisions import as_begun, as_settled, fields, revision_at
 from skep.model.plan import Action, ActionKind, Plan, Reason
-from skep.model.spec import GroupSpec, Key, Kind, Spec, WorkloadSpec
+from skep.model.spec import GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
 from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView
 from skep.planner import container_spec, service_spec
@@ -51,7 +51,7 @@ class EffectPredictor:
             return ()
         if isinstance(after, GroupSpec):
             return await self._of_group(before, after, seen)
-        if self.is_unaccounted(after.key):
+        if isinstance(after, StackSpec) or self.is_unaccounted(after.key):
             return ()
         effects = await self._of_workload(before, after, seen)
         may_roll = resolve and "@" not in after.image and not _pause(before)
@@ -67,6 +67,8 @@ class EffectPredictor:
         if document.fault:
             return ()
         spec = spec_of(document.spec)
+        if isinstance(spec, StackSpec):
+            return ()
         if isinstance(spec, GroupSpec):
             return await self.of(document, replace(spec, allocation=replace(spec.allocation, size=0, logical_ids=())))
         return await self.of(document, replace(spec, count=0, mode="replicated"))

@@ -13,7 +13,7 @@ from itertools import pairwise, zip_longest
 from typing import Any, Literal
 
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
-from skep.model.spec import Spec, WorkloadSpec
+from skep.model.spec import GroupSpec, Spec, WorkloadSpec
 from skep.model.state import Desired, Record, Revision
 from skep.model.views import FieldView, RevisionView
 from skep.planner.messages import explain_field
@@ -116,7 +116,7 @@ def sized_like(spec: Spec, present: Spec) -> Spec:
     if isinstance(spec, WorkloadSpec):
         alike = isinstance(present, WorkloadSpec) and spec.mode == present.mode == "replicated"
         return replace(spec, count=present.count) if alike and isinstance(present, WorkloadSpec) else spec
-    if isinstance(present, WorkloadSpec):
+    if not (isinstance(spec, GroupSpec) and isinstance(present, GroupSpec)):
         return spec
     alike = bool(spec.allocation.logical_ids) == bool(present.allocation.logical_ids)
     return replace(spec, allocation=present.allocation) if alike else spec

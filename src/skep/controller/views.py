@@ -12,7 +12,7 @@ from skep.controller.services import ServiceActuator
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
 from skep.model.errors import SkepError
 from skep.model.plan import ActionKind
-from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
+from skep.model.spec import Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import ClusterManager, ClusterState, Condition, ConditionType, Entry, Life, Member, Record
 from skep.model.views import ClusterView, EngineView, KeyView, Listed, MemberView
 from skep.planner.conditions import is_converged, unproven_s
@@ -74,7 +74,9 @@ def _with_error(view: KeyView, trouble: str, now: Now) -> KeyView:
     return replace(view, converged=False, conditions=(*others, failed), waiting=(*view.waiting, failed.message))
 
 
-def _count(spec: GroupSpec | WorkloadSpec) -> int:
+def _count(spec: Spec) -> int:
+    if isinstance(spec, StackSpec):
+        return len(spec.contents.services)
     return spec.count if isinstance(spec, WorkloadSpec) else spec.allocation.count
 
 

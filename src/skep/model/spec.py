@@ -1,10 +1,11 @@
-"""Parsed specs of groups and workloads, with defaults filled in."""
+"""Parsed specs of groups, workloads and stacks, with defaults filled in."""
 
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Literal
 
 from skep.model.json import NULL, RawJson
+from skep.model.stack import ResolveImage, StackContents
 
 
 class Kind(StrEnum):
@@ -12,6 +13,7 @@ class Kind(StrEnum):
 
     GROUP = "group"
     WORKLOAD = "workload"
+    STACK = "stack"
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -252,4 +254,24 @@ class WorkloadSpec:
         return Key(Kind.WORKLOAD, self.name)
 
 
-Spec = GroupSpec | WorkloadSpec
+@dataclass(frozen=True, slots=True)
+class StackSpec:
+    """A stack, and the options of its deploy. Each of its services runs as a workload.
+
+    prune: remove the services that `contents` no longer has.
+    rollback_on_failure: if the deploy fails, return all services to the last successful deploy.
+    """
+
+    name: str
+    contents: StackContents = field(default_factory=StackContents, hash=False)
+    cluster: str = ""
+    prune: bool = False
+    rollback_on_failure: bool = False
+    resolve_image: ResolveImage = "always"
+
+    @property
+    def key(self) -> Key:
+        return Key(Kind.STACK, self.name)
+
+
+Spec = GroupSpec | WorkloadSpec | StackSpec

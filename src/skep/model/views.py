@@ -20,6 +20,10 @@ class MemberView:
 
     `node`, `nodeId`, `nodeAddress` and `availability` (active, paused, draining or drained) describe the Swarm node
     of a machine or replica. `machine` is the ID of the machine that a replica runs on, if a group manages it.
+
+    The members of a stack are its services. `id` is the full name, and `slot` the name in the stack file. `life` is
+    waiting, deploying, ready, completed, degraded, failed, removing, orphaned (no longer in the stack file), or
+    unmanaged (has the stack's label, but skep never deployed it).
     """
 
     id: str
@@ -47,7 +51,7 @@ class MemberView:
 
 @dataclass(frozen=True, slots=True)
 class KeyView:
-    """A group or workload. `desired`, `current` and `ready` count machines or containers.
+    """A group, workload or stack. `desired`, `current` and `ready` count its machines, containers or services.
 
     `role` is manager, worker or empty. `image` is empty for groups.
     `converged` means that all members exist, are up to date and healthy, and no action is in progress.
@@ -56,6 +60,7 @@ class KeyView:
     `doing` describes the actions in progress. `waiting` describes postponed work, with reasons.
     `completed` counts a job's successful containers. They count as ready even after they are removed.
     `observedAgeSeconds` is the age of the last observation; negative before the first one.
+    `stack` names the stack that a workload belongs to, if any.
     """
 
     key: str
@@ -82,6 +87,7 @@ class KeyView:
     paused: str = ""
     unproven_s: float = 0.0
     given_up: bool = False
+    stack: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,8 @@ from typing import Any
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
-from skep.model.spec import Device, Gpus, GroupSpec, PluginRef, Resources, Spec, WorkloadSpec
+from skep.model.spec import Device, Gpus, GroupSpec, PluginRef, Resources, Spec, StackSpec, WorkloadSpec
+from skep.specs import stack
 from skep.specs.json_reader import Shape, read_json
 from skep.specs.parse import ParsedSpec, spec_of
 from skep.specs.validation import Form, Properties, documented, forms
@@ -28,6 +29,8 @@ _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 def to_json(spec: Spec) -> bytes:
     """The spec as compact JSON. Equal specs give equal bytes."""
+    if isinstance(spec, StackSpec):
+        return stack.compact(stack.document(spec)).encode()
     return (_group(spec) if isinstance(spec, GroupSpec) else _encode(_object(spec, WorkloadDocument))).encode()
 
 
@@ -176,6 +179,8 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
     def hide(value: str) -> str:
         return f"hmac:{keyed_hash(value)[:12]}"
 
+    if isinstance(spec, StackSpec):
+        return stack.compact(_mapped(_read(RawJson(to_json(spec))), hide))
     if isinstance(spec, GroupSpec):
         hidden: Spec = replace(
             spec, instance=_hidden_plugin(spec.instance, hide), flavor=_hidden_plugin(spec.flavor, hide)
@@ -239,6 +244,9 @@ def _texts(spec: Spec) -> Iterator[tuple[str, str]]:
     if isinstance(spec, GroupSpec):
         yield from _leaves(_read(spec.instance.properties), "Properties.Instance.Properties")
         yield from _leaves(_read(spec.flavor.properties), "Properties.Flavor.Properties")
+    elif isinstance(spec, StackSpec):
+        for name, part in json.loads(to_json(spec)).items():
+            yield from _leaves(part, name)
     else:
         yield from ((f"Env.{name}", value) for name, value in spec.env)
         yield from ((f"Labels.{name}", value) for name, value in spec.labels)

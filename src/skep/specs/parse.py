@@ -14,6 +14,9 @@ from skep.specs.yaml_reader import read_yaml
 DOCUMENTS_MAX = 1_000
 """Documents per apply. Each one costs a write and a reconcile."""
 
+_STACK = '{"Kind":"stack",'
+"""The start of a stack as `stack.request_text` writes it."""
+
 _FIELDS_BY_KIND = {"group": frozenset({"id", "properties"}), "workload": frozenset({"name", "image", "count"})}
 
 
@@ -137,6 +140,8 @@ def _of_another_kind(file: SourceFile, told: str, line: int, kind: Kind | None) 
 def _read(file: SourceFile) -> Reading:
     """Read a file as JSON if its name or first character says so, otherwise as YAML. Flow YAML starts like JSON."""
     text = file.text.removeprefix("\ufeff")
+    if text.startswith(_STACK):
+        return read_json(text)  # It carries configs and secrets, so only the size limit of a request applies.
     if len(text) > TEXT_MAX:
         return Reading(faults=[Fault(f"a file may have at most {TEXT_MAX} characters, not {len(text)}")])
     if any("\ud800" <= char <= "\udfff" for char in text):
@@ -174,6 +179,10 @@ def _spec(node: Node) -> tuple[Spec | None, list[Fault]]:
     kind, fault = _kind(node)
     if fault:
         return None, [fault]
+    if kind == "stack":
+        from skep.specs.stack_schema import read_stack_document  # noqa: PLC0415 - building a schema slows start-up
+
+        return read_stack_document(node)
     if kind == "group":
         group, faults = bind(node, GroupDocument)
         return (group.spec() if group else None), faults
@@ -193,9 +202,9 @@ def _kind(node: Node) -> tuple[str, Fault | None]:
     """The kind of a document, from `Kind` or else inferred from its fields."""
     fields = {item.name.casefold(): item for item in node.fields}
     if (said := fields.get("kind")) and said.node.shape is not Shape.NULL:
-        if said.node.string in _FIELDS_BY_KIND:
+        if said.node.string in tuple(Kind):
             return said.node.string, None
-        return "", Fault("must be group or workload", "Kind", line=said.line)
+        return "", Fault("must be group, workload or stack", "Kind", line=said.line)
     told = {kind: len(keys & fields.keys()) for kind, keys in _FIELDS_BY_KIND.items()}
     if told["group"] != told["workload"]:
         return max(told, key=lambda kind: told[kind]), None

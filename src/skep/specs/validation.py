@@ -53,6 +53,8 @@ def shown(mode: int) -> str:
 def with_octal_modes(canonical: str) -> str:
     """The canonical text for display, with `"0400"` in place of 256."""
     spec = json.loads(canonical)
+    if spec.get("Kind") == "stack":
+        return canonical
     files = [file for name in _FILES for file in spec.get(name.capitalize(), ()) if "Mode" in file]
     for file in files:
         file["Mode"] = shown(file["Mode"])

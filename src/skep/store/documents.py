@@ -15,7 +15,7 @@ import msgspec
 
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.overview import ProblemView
-from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, WorkloadSpec
+from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision
 from skep.specs.canonical import from_json, to_json
 
@@ -207,6 +207,8 @@ def _salvaged_spec(key: Key, value: bytes, error: SkepError) -> SpecDocument:
 
 def _unknown(key: Key) -> bytes:
     """A placeholder spec with only the name."""
+    if key.kind is Kind.STACK:
+        return to_json(StackSpec(key.name))
     if key.kind is Kind.WORKLOAD:
         return to_json(WorkloadSpec(key.name, UNKNOWN, 0))
     return to_json(GroupSpec(key.name, Allocation(), PluginRef(UNKNOWN), PluginRef(UNKNOWN)))

@@ -1,0 +1,61 @@
+"""Writes a stack as JSON. A request carries the content of its configs and secrets; the stored text does not.
+
+The command line imports this module. The schema that reads the text is slow to import, and is in `stack_schema.py`.
+"""
+
+import base64
+import json
+from collections.abc import Mapping
+
+from skep.model.json import Json, JsonObject
+from skep.model.spec import StackSpec
+from skep.model.stack import StackData, StackService
+
+
+def request_text(spec: StackSpec) -> str:
+    """The text to send as a file of an apply or plan request."""
+    return compact(document(spec, with_content=True))
+
+
+def compact(value: Json) -> str:
+    """JSON without white space."""
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+
+
+def document(spec: StackSpec, *, with_content: bool = False) -> JsonObject:
+    """The stack without its defaults. Equal stacks give the same keys in the same order."""
+    contents = spec.contents
+    return _nonempty(
+        Kind="stack",
+        Name=spec.name,
+        Cluster=spec.cluster,
+        Prune=spec.prune,
+        RollbackOnFailure=spec.rollback_on_failure,
+        ResolveImage="" if spec.resolve_image == "always" else spec.resolve_image,
+        Services=_sorted({service.name: _service(service) for service in contents.services}),
+        Networks=_sorted({str(body["Name"]): body for body in contents.networks}),
+        Configs=_sorted({data.name: _data(data, with_content) for data in contents.configs}),
+        Secrets=_sorted({data.name: _data(data, with_content) for data in contents.secrets}),
+    )
+
+
+def _service(service: StackService) -> JsonObject:
+    dependencies = {one.service: {"Condition": one.condition, "Required": one.required} for one in service.depends_on}
+    return _nonempty(Spec=service.body, DependsOn=dependencies, EngineOnly=service.engine_only)
+
+
+def _data(data: StackData, with_content: bool) -> JsonObject:
+    written = _nonempty(Spec=data.body, Digest=data.digest, DeployedAs=data.deployed_as)
+    if with_content and data.content is not None:
+        return {**written, "Content": base64.b64encode(data.content).decode()}
+    return written
+
+
+def _nonempty(**values: Json) -> JsonObject:
+    return {name: value for name, value in values.items() if value}
+
+
+def _sorted(value: Json) -> Json:
+    if isinstance(value, Mapping):
+        return {name: _sorted(value[name]) for name in sorted(value)}
+    return [_sorted(item) for item in value] if isinstance(value, list | tuple) else value

@@ -1,0 +1,135 @@
+"""The schema of a stack in a request or in the store. `stack.py` writes this form."""
+
+import base64
+import json
+from collections.abc import Iterator, Mapping
+from graphlib import CycleError, TopologicalSorter
+from typing import Annotated, Literal
+
+from pydantic import Field
+
+from skep.model.errors import Fault, did_you_mean
+from skep.model.json import JsonObject, value_at
+from skep.model.spec import StackSpec
+from skep.model.stack import NAMESPACE_LABEL, Dependency, ResolveImage, StackContents, StackData, StackService
+from skep.specs.json_reader import Lines, Node
+from skep.specs.short_forms import name_fault
+from skep.specs.validation import Name, Opaque, Properties, bind, prefixed, validated_by
+
+
+def _base64_fault(text: str) -> str:
+    try:
+        base64.b64decode(text, validate=True)
+    except ValueError:
+        return "must be base64"
+    return ""
+
+
+Body = Annotated[str, Opaque(), validated_by(lambda text: "" if text.startswith("{") else "must be an object")]
+
+
+class DependencyPart(Properties):
+    """An entry of `DependsOn`."""
+
+    condition: Literal["started", "healthy", "completed"] = "started"
+    required: bool = True
+
+
+class ServicePart(Properties):
+    """An entry of `Services`."""
+
+    spec: Body
+    depends_on: dict[str, DependencyPart] = Field(default_factory=dict)
+    engine_only: Body = "{}"
+
+    def service(self, name: str) -> StackService:
+        dependencies = (Dependency(on, part.condition, part.required) for on, part in sorted(self.depends_on.items()))
+        return StackService(name, json.loads(self.spec), tuple(dependencies), json.loads(self.engine_only))
+
+
+class DataPart(Properties):
+    """An entry of `Configs` or `Secrets`."""
+
+    spec: Body
+    content: Annotated[str, validated_by(_base64_fault)] | None = Field(default=None, repr=False)
+    digest: str = ""
+    deployed_as: str = ""
+
+    def data(self, name: str) -> StackData:
+        content = None if self.content is None else base64.b64decode(self.content)
+        return StackData(name, json.loads(self.spec), content, self.digest, self.deployed_as)
+
+
+class StackDocument(Properties):
+    """A stack."""
+
+    kind: Literal["stack"]
+    name: Name
+    cluster: Name | None = None
+    prune: bool = False
+    rollback_on_failure: bool = False
+    resolve_image: ResolveImage = "always"
+    services: dict[str, ServicePart] = Field(default_factory=dict)
+    networks: dict[str, Body] = Field(default_factory=dict)
+    configs: dict[str, DataPart] = Field(default_factory=dict)
+    secrets: dict[str, DataPart] = Field(default_factory=dict)
+
+    def spec(self) -> StackSpec:
+        contents = StackContents(
+            services=tuple(part.service(name) for name, part in sorted(self.services.items())),
+            networks=tuple(json.loads(body) for _, body in sorted(self.networks.items())),
+            configs=tuple(part.data(name) for name, part in sorted(self.configs.items())),
+            secrets=tuple(part.data(name) for name, part in sorted(self.secrets.items())),
+        )
+        return StackSpec(
+            self.name, contents, self.cluster or "", self.prune, self.rollback_on_failure, self.resolve_image
+        )
+
+
+def read_stack_document(node: Node) -> tuple[StackSpec | None, list[Fault]]:
+    """Return the stack, or None and all faults."""
+    document, faults = bind(node, StackDocument)
+    if document is None:
+        return None, faults
+    spec = document.spec()
+    faults = [*_body_faults(spec, sorted(document.networks)), *_dependency_faults(spec.contents)]
+    return (None, prefixed(faults, "", line=Lines(node).of)) if faults else (spec, [])
+
+
+def _body_faults(spec: StackSpec, networks: list[str]) -> Iterator[Fault]:
+    for service in spec.contents.services:
+        path, name = f"Services.{service.name}", f"{spec.name}_{service.name}"
+        if message := name_fault(name):
+            yield Fault(f"the name {name!r} {message}", path)
+        else:
+            yield from _identity_faults(service.body, name, spec.name, f"{path}.Spec")
+    for name, body in zip(networks, spec.contents.networks, strict=True):
+        yield from _identity_faults(body, name, spec.name, f"Networks.{name}")
+    for section, entries in (("Configs", spec.contents.configs), ("Secrets", spec.contents.secrets)):
+        for data in entries:
+            path = f"{section}.{data.name}.Spec"
+            yield from _identity_faults(data.body, data.name, spec.name, path)
+            if "data" in map(str.casefold, data.body):
+                yield Fault("would be stored with the stack; send it as Content instead", f"{path}.Data")
+
+
+def _identity_faults(body: JsonObject, name: str, stack: str, path: str) -> Iterator[Fault]:
+    """skep finds a stack's objects by their name and label."""
+    if body.get("Name") != name:
+        yield Fault(f"must be {name}", f"{path}.Name")
+    if value_at(body, "Labels", NAMESPACE_LABEL) != stack:
+        yield Fault(f"must include {NAMESPACE_LABEL}={stack}", f"{path}.Labels")
+
+
+def _dependency_faults(contents: StackContents) -> Iterator[Fault]:
+    graph: Mapping[str, list[str]] = {s.name: [one.service for one in s.depends_on] for s in contents.services}
+    for service in contents.services:
+        for one in service.depends_on:
+            if one.required and one.service not in graph:
+                message = f"is not a service of the stack{did_you_mean(one.service, graph)}"
+                yield Fault(message, f"Services.{service.name}.DependsOn.{one.service}")
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError as error:
+        cycle = error.args[1][::-1]
+        yield Fault(f"forms a cycle: {' -> '.join(cycle)}", f"Services.{cycle[0]}.DependsOn")
