@@ -10,14 +10,19 @@ import click
 import skep
 from skep.blocking_http import quoted
 from skep.cli.client import Client, socket_path
-from skep.cli.commands import COMMANDS, SECTIONS, Command, Parameter
+from skep.cli.commands import ALIASES, COMMANDS, SECTIONS, Command, Parameter
 from skep.cli.output import Failure, plain, say
+from skep.cli.tables import objects
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 
-HELP_WORDS = {"group": {"name": "workers", "members": "machines"}, "workload": {"name": "web", "members": "replicas"}}
+HELP_WORDS = {
+    "group": {"name": "workers", "members": "machines"},
+    "workload": {"name": "web", "members": "replicas"},
+    "stack": {"name": "shop", "members": "services"},
+}
 
 _DRAIN = "To move all replicas off a node and keep new ones away, run `skep drain NODE`."
 _ACTIVATE = "To let a node take replicas again, run `skep activate NODE`."
@@ -36,6 +41,12 @@ COMMAND_HINTS = {
     "node update": "To change a node's availability, run `skep drain NODE` or `skep activate NODE`.",
     "workload exec": "To run a command in a replica, run `skep exec NAME`.",
     "workload ps": _REPLICAS,
+    "compose": "To deploy a Compose file, run `skep stack deploy -c FILE NAME`.",
+    "deploy": "Run `skep stack deploy -c FILE NAME`, or `skep apply -f FILE`.",
+    "stack exec": "To run a command in a service, run `skep exec STACK_SERVICE`.",
+    "stack scale": "To scale a service until the next deploy, run `skep workload scale STACK_SERVICE COUNT`.",
+    "stack plan": "To preview a deploy, run `skep stack deploy --dry-run -c FILE NAME`.",
+    "stack wait": "To wait for a stack, run `skep wait stack/NAME`.",
 }
 """What to run instead of the commands that users know from docker and kubectl."""
 
@@ -85,7 +96,7 @@ def _parameter(one: Parameter) -> click.Parameter:
             type=kind,
             metavar=one.metavar,
             nargs=-1 if one.many else 1,
-            required=one.required,
+            required=one.required and not one.unless,
             shell_complete=_offer(one),
             **default,
         )
@@ -105,6 +116,8 @@ def _parameter(one: Parameter) -> click.Parameter:
 def _offer(one: Parameter) -> Any:
     if not one.completes:
         return None
+    if one.completes == "file":
+        return click.Path().shell_complete
 
     def names(context: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
         return offered(one.completes, begun, context.params)
@@ -113,7 +126,7 @@ def _offer(one: Parameter) -> Any:
 
 
 def _help(row: Command) -> str:
-    """The function's docstring. Placeholders are filled in for the commands that groups and workloads share."""
+    """The function's docstring. Placeholders are filled in for the commands that several kinds share."""
     text = row.load().__doc__ or ""
     return text.format(kind=row.path[0], command=row.path[-1], **HELP_WORDS[row.path[0]]) if row.fixed else text
 
@@ -142,11 +155,15 @@ class TableCommand(click.Command):
         """Split off the words after `--`, which Click would treat as positional arguments."""
         args, self._passed = self.row.split(args)
         try:
-            return super().parse_args(ctx, args)
+            rest = super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             if self.row.path == ("logs",) and error.option_name in CONTAINER_LOG_OPTIONS:
                 ctx.fail(f"{error.message} For the output of containers, run `skep workload logs NAME`.")
             raise
+        for one, parameter in zip(self.row.parameters, self.params, strict=True):
+            if one.unless and not (ctx.resilient_parsing or ctx.params[one.name] or ctx.params[one.unless]):
+                raise click.MissingParameter(ctx=ctx, param=parameter)
+        return rest
 
     def make_context(self, *args: Any, **options: Any) -> click.Context:
         try:
@@ -169,6 +186,7 @@ class TableGroup(click.Group):
         return list(self._rows)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
+        cmd_name = ALIASES.get(" ".join((*self._path, cmd_name)), cmd_name)
         row = self._rows.get(cmd_name)
         if row is None:
             return None
@@ -219,7 +237,7 @@ REPLICAS_ASK_S = 2.0
 def completion(shell: str) -> None:
     """Print the shell completion script.
 
-    The script completes commands, options, and the names of groups, workloads and clusters.
+    The script completes commands, options, and the names of groups, workloads, stacks and clusters.
 
     \b
     Examples:
@@ -240,7 +258,11 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
     """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
     try:
         client = Client(socket_path(values.get("socket"), values.get("state_dir")))
-        names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
+        if kind == "service":
+            stacks = [view for view in client.get("/v1/stacks", ASK_S) if view["name"] == values.get("name")]
+            names = [plain(member["slot"]) for view in stacks for member in view["members"]]
+        else:
+            names = _replica_names(client, begun) if kind == "replica" else _names(client, kind)
         return sorted(name for name in names if name.startswith(begun))
     except Failure:
         return []
@@ -250,8 +272,7 @@ def _names(client: Client, kind: str) -> list[str]:
     if kind == "node":
         return [plain(node["name"]) for node in client.get("/v1/nodes", ASK_S)["nodes"]]
     if kind == "key":
-        status = client.get("/v1/status", ASK_S)
-        return [view["key"] for view in (*status["groups"], *status["workloads"])]
+        return [view["key"] for view in objects(client.get("/v1/status", ASK_S))]
     return [view["name"] for view in client.get(f"/v1/{kind}s", ASK_S)]
 
 

@@ -62,7 +62,7 @@ class Parameter:
 
     name: the function's keyword. convert: parses the text, or raises ValueError. choices: allowed values; the first is
     an option's default. many: collects a tuple. switch: takes no value. completes: the kind of names for shell
-    completion (group, workload, replica, key or cluster).
+    completion, such as workload or file. unless: the name of an option that can replace this required argument.
     """
 
     def __init__(
@@ -78,9 +78,10 @@ class Parameter:
         required: bool | None = None,
         switch: bool = False,
         completes: str = "",
+        unless: str = "",
     ) -> None:
         self.name, self.flags, self.help, self.metavar = name, flags, help, metavar
-        self.convert, self.choices, self.completes = convert, choices, completes
+        self.convert, self.choices, self.completes, self.unless = convert, choices, completes, unless
         self.many, self.switch, self.required = many, switch, not flags if required is None else required
         self.default = () if many else choices[0] if choices and flags else False if switch else default
 
@@ -112,6 +113,8 @@ class Command:
 
     def split(self, words: list[str]) -> tuple[list[str], dict[str, Any]]:
         """Separate this command's own words from those that it passes on, which are returned under their keyword."""
+        if self.path[0] == "stack":
+            return self._without_docker_spellings(words), {}
         if not self.passes_on:
             return words, {}
         has_argument, rest = False, enumerate(words)
@@ -125,6 +128,23 @@ class Command:
                     return words[:at], {self.passes_on: tuple(words[at:])}
                 has_argument = True
         return words, {self.passes_on: ()}
+
+    def _without_docker_spellings(self, words: list[str]) -> list[str]:
+        """Rewrite `-c=FILE` and `--switch=BOOLEAN`, which docker accepts. `--detach=false` becomes `--wait`."""
+        options = {flag: one for one in self.parameters for flag in one.flags}
+        rewritten: list[str] = []
+        for word in words:
+            flag, equals, value = word.partition("=")
+            option = options.get(flag)
+            if not equals or option is None or (rewritten and self._awaits_value(rewritten[-1])):
+                rewritten.append(word)
+            elif not option.switch:
+                rewritten += [flag, value]
+            elif value.lower() in {"false", "f", "0"}:
+                rewritten += ["--wait"] if option.name == "detach" else []
+            else:
+                rewritten.append(flag if value.lower() in {"true", "t", "1"} else word)
+        return rewritten
 
     def _awaits_value(self, word: str) -> bool:
         """Whether the next word is this option's value, as after `--user`, `-u` or `-itu`."""
@@ -181,6 +201,11 @@ def days(text: str) -> int:
     return int(text)
 
 
+def split_commas(values: tuple[str, ...]) -> list[str]:
+    """Split the values of an option that also accepts lists, as in `-c base.yml,production.yml`."""
+    return [part for value in values for part in value.split(",")]
+
+
 def _output_option(*forms: str) -> Parameter:
     return Parameter("form", "-o", "--output", choices=forms, help="Output format.")
 
@@ -207,7 +232,8 @@ FILES = Parameter(
     metavar="PATH",
     many=True,
     required=True,
-    help="Spec file, directory, or - for stdin. May be repeated.",
+    completes="file",
+    help="Spec file, stack file, directory, or - for stdin. May be repeated.",
 )
 OPTIONAL_FILES = Parameter(
     "names", "-f", "--file", metavar="PATH", many=True, help="Also validate this spec file, directory, or - for stdin."
@@ -263,8 +289,8 @@ CONFIRMED = Parameter("confirmed", "--yes", switch=True, help="Perform the recov
 ONCE = Parameter("once", "--once", switch=True, help="Print the whole overview and exit.")
 PRETEND = Parameter("pretend", "--pretend", switch=True, help="Show the plan and change nothing.")
 
-WORKLOAD_LOGS = (
-    Parameter("name", metavar="NAME[.REPLICA]", completes="replica"),
+REPLICA = Parameter("name", metavar="NAME[.REPLICA]", completes="replica")
+LOG_OPTIONS = (
     Parameter("follow", "-f", "--follow", switch=True, help="Keep printing new output, also of new replicas."),
     Parameter(
         "since",
@@ -327,6 +353,73 @@ SUBMIT = (
     Parameter("ports", "--publish", metavar="[PORT:]PORT", many=True, help="Port to publish. May be repeated."),
 )
 
+STACK = Parameter("name", metavar="NAME", completes="stack")
+STACK_NAME = Parameter("name", metavar="[NAME]", required=False, completes="stack")
+STACK_FILES = Parameter(
+    "names",
+    "-c",
+    "--compose-file",
+    metavar="PATH",
+    many=True,
+    required=True,
+    completes="file",
+    help="Stack file, directory, or - for stdin. Repeat it or use commas to merge several files.",
+)
+ENV_FILES = Parameter(
+    "env_files",
+    "--env-file",
+    metavar="PATH",
+    many=True,
+    completes="file",
+    help="Variables for the stack file. May be repeated. [default: .env]",
+)
+PROFILES = Parameter(
+    "profiles", "--profile", metavar="NAME", many=True, help="Include the services of this profile. May be repeated."
+)
+STACK_FLAG = Parameter(
+    "stack", "--stack", metavar="NAME", completes="stack", help="Name of the stack. [default: `name` in the stack file]"
+)
+STACK_OPTIONS = (
+    Parameter("prune", "--prune", switch=True, help="Remove the stack's services that are not in the files."),
+    Parameter(
+        "resolve_image",
+        "--resolve-image",
+        choices=("always", "changed", "never"),
+        help="When to resolve the stack's image tags to digests.",
+    ),
+    Parameter(
+        "rollback_on_failure",
+        "--rollback-on-failure",
+        switch=True,
+        help="Roll the whole stack back if a service fails.",
+    ),
+    Parameter(
+        "cluster",
+        "--cluster",
+        metavar="NAME",
+        default="",
+        completes="cluster",
+        help="Cluster of the stack. [default: its current cluster, or the only one]",
+    ),
+    PROFILES,
+    ENV_FILES,
+)
+DETACH = Parameter(
+    "detach", "-d", "--detach", switch=True, help="Exit without waiting (the default). --detach=false means --wait."
+)
+DEPLOY = (
+    Parameter(
+        "with_registry_auth",
+        "--with-registry-auth",
+        switch=True,
+        help="Accepted for compatibility. skep always sends the server's registry logins.",
+    ),
+    Parameter("adopt", "--adopt", switch=True, help="Take over a stack that is already running."),
+    Parameter("dry_run", "--dry-run", "--pretend", switch=True, help="Show the plan and change nothing."),
+    Parameter("quiet", "-q", "--quiet", switch=True, help="Show no progress while waiting."),
+    DETACH,
+)
+
 
 STATE_DIR = Parameter(
     "folder", "--state-dir", metavar="PATH", help="State directory of the server. [env: SKEP_STATE_DIR]"
@@ -369,6 +462,14 @@ def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ..
         (removal, "delete", (name, CASCADE, IF_GENERATION, WHY, *WAITS, OUTPUT)),
     )
     return tuple(Command(f"{kind} {one}", f"resources:{does}", *has, fixed={"kind": kind}) for one, does, has in rows)
+
+
+def _stack_commands() -> tuple[Command, ...]:
+    fixed = {"kind": "stack"}
+    return (
+        Command("stack ls", "resources:ls", OUTPUT_WIDE, fixed=fixed),
+        Command("stack history", "resources:history", STACK, OUTPUT, fixed=fixed),
+    )
 
 
 COMMANDS = (
@@ -416,7 +517,8 @@ COMMANDS = (
     *_resource_commands("group", "ID", "destroy"),
     Command("workload submit", "apply:submit", *SUBMIT, PRETEND, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT),
     *_resource_commands("workload", "NAME", "rm"),
-    Command("workload logs", "workload_logs:logs", *WORKLOAD_LOGS),
+    Command("workload logs", "workload_logs:logs", REPLICA, *LOG_OPTIONS),
+    *_stack_commands(),
     Command("node ls", "nodes:ls", NODE_CLUSTER, OUTPUT_WIDE),
     Command("drain", "nodes:drain", NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT),
     Command("activate", "nodes:activate", NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT),
@@ -484,6 +586,7 @@ COMMANDS = (
 SECTIONS = {
     "group": "Manage groups of machines.",
     "workload": "Manage workloads.",
+    "stack": "Deploy and manage stacks from Docker stack files.",
     "node": "List the nodes of Swarms.",
     "cluster": "Show the clusters that workloads run on.",
     "plugin": "List, start and stop external plugins.",
@@ -491,6 +594,15 @@ SECTIONS = {
     "config": "Validate settings and specs.",
 }
 """Help text of each command that has subcommands."""
+
+ALIASES = {
+    "stack up": "deploy",
+    "stack list": "ls",
+    "stack remove": "rm",
+    "stack down": "rm",
+    "stack config": "render",
+}
+"""Docker's other names for commands. Only the Click parser knows them."""
 
 
 # --- Fast parser

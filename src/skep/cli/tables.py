@@ -129,6 +129,10 @@ ROLE: Column = ("ROLE", lambda view: view["role"])
 IMAGE: Column = ("IMAGE", lambda view: view["image"])
 CLUSTER: Column = ("CLUSTER", lambda view: view["cluster"])
 READY: Column = ("READY", lambda view: f"{view['ready']}/{view['desired']}")
+REPLICAS: Column = (
+    "REPLICAS",
+    lambda view: f"{sum(one['running'] for one in view['members'])}/{sum(one['wanted'] for one in view['members'])}",
+)
 OUTDATED: Column = ("OUTDATED", lambda view: str(view["outdated"]))
 GENERATION: Column = ("GENERATION", lambda view: f"{view['observedGeneration']}/{view['generation']}")
 STATE: Column = ("STATE", lambda view: state_of(view).word)
@@ -138,7 +142,13 @@ STATUS = (NAME, KIND, CLUSTER, READY, STATE, DETAIL)
 GROUPS = (NAME, ROLE, CLUSTER, READY, OUTDATED, STATE, DETAIL)
 WORKLOADS = (NAME, IMAGE, CLUSTER, READY, OUTDATED, STATE, DETAIL)
 WIDE = (NAME, KIND, ROLE, IMAGE, CLUSTER, READY, OUTDATED, GENERATION, STATE, DETAIL)
-BY_KIND = {"group": GROUPS, "workload": WORKLOADS}
+STACKS = (NAME, CLUSTER, ("SERVICES", READY[1]), REPLICAS, STATE, DETAIL)
+BY_KIND = {"group": GROUPS, "workload": WORKLOADS, "stack": STACKS}
+
+
+def objects(status: View) -> list[View]:
+    """All objects in a response of /v1/status. An older server has no stacks."""
+    return [*status["groups"], *status.get("stacks", ()), *status["workloads"]]
 
 
 def _detail(view: View) -> str:
@@ -162,7 +172,7 @@ def _with_age(view: View, detail: str) -> str:
 
 
 def keys(views: Sequence[View], columns: Sequence[Column]) -> Table:
-    """A line for each group or workload."""
+    """A line for each object."""
     return Table(tuple(name for name, _ in columns), tuple(tuple(cell(view) for _, cell in columns) for view in views))
 
 
