@@ -41,6 +41,8 @@ from skep.controller.replica_views import Now
 from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
 from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
+from skep.controller.stacks.object_drivers import ObjectDrivers
+from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
 from skep.controller.worker import WorkerPool
 from skep.controller.workloads import WorkloadBackend
@@ -135,6 +137,8 @@ class ControlPlane:
             self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record
         )
         self._effects = EffectPredictor(self._topology, self._seen, self._record)
+        drivers = ObjectDrivers(world.clusters, world.static)
+        self._stack_objects = StackObjects(self._catalog, drivers, world.secrets, self._event_log)
         self._commands = Commands(
             self._catalog,
             self._topology,

@@ -1,0 +1,1 @@
+"""Stacks: admission, plans, networks, configs and secrets, and the reconciler."""

@@ -1,0 +1,70 @@
+"""Selects the `ObjectDriver` for a cluster, and implements it for Swarms."""
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+from typing import get_args
+
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.engines import StaticClusters
+from skep.model.json import JsonObject
+from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
+from skep.planner.stack_objects import references
+from skep.ports import Engine, ObjectDriver
+
+
+class ObjectDrivers:
+    """Provides the driver for each kind of cluster."""
+
+    def __init__(self, clusters: ClusterRegistry, static: StaticClusters) -> None:
+        self._clusters, self._static = clusters, static
+
+    async def of(self, cluster: str, stack: str) -> ObjectDriver:
+        """Raises NotReadyError if the cluster is unreachable or not formed yet."""
+        return SwarmObjects(await self._clusters.manager(cluster))
+
+    def doubt(self, cluster: str) -> None:
+        """Choose a manager again after a failed call."""
+        self._clusters.doubt(cluster)
+
+
+class SwarmObjects:
+    """Implements ports.ObjectDriver through a Swarm manager."""
+
+    def __init__(self, manager: Engine) -> None:
+        self._manager = manager
+
+    async def objects(self) -> Sequence[ClusterObject]:
+        """The manager's local networks come first, so that a Swarm network with the same name overrides them."""
+        found = [one for kind in get_args(ObjectKind) for one in await self._manager.cluster_objects(kind)]
+        return sorted(found, key=lambda one: one.spec.get("Scope") != "local")
+
+    async def users(self) -> Mapping[ObjectRef, Collection[str]]:
+        """A previous spec counts for configs and secrets, whose content would be lost, but not for networks."""
+        networks = {one.id: one.name for one in await self._manager.cluster_objects("network")}
+        users: defaultdict[ObjectRef, set[str]] = defaultdict(set)
+        for service in await self._manager.services():
+            previous = [ref for ref in references(service.previous_spec or {}) if ref[0] != "network"]
+            for kind, name in (*references(service.spec), *previous):
+                users[kind, networks.get(name, name)].add(service.name)
+        return dict(users)
+
+    def network_body(self, body: JsonObject) -> JsonObject:
+        return body
+
+    async def has_content(self, data: ClusterObject, content: bytes) -> bool:
+        return await self._manager.has_content(data, content)
+
+    async def create(self, kind: ObjectKind, body: JsonObject, content: bytes | None) -> None:
+        if kind == "network":
+            await self._manager.create_network(body)
+        else:
+            await self._manager.create_data(kind, body, content)
+
+    async def set_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None:
+        await self._manager.set_data_labels(data, labels)
+
+    async def remove(self, found: ClusterObject) -> None:
+        if found.kind == "network":
+            await self._manager.remove_network(found.id)
+        else:
+            await self._manager.remove_data(found)

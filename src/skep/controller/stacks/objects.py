@@ -1,0 +1,260 @@
+"""Creates, rotates and removes the networks, configs and secrets of stacks.
+
+The content of configs and secrets is never stored. A deploy sends it to the cluster before it stores the spec. If the
+cluster is unreachable, the content waits in memory for the reconciler.
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from weakref import WeakValueDictionary
+
+from skep.controller.repository import EventLog, SpecCatalog
+from skep.controller.stacks.object_drivers import ObjectDrivers
+from skep.model.errors import (
+    ConflictError,
+    NotFoundError,
+    NotReadyError,
+    RefusedError,
+    RejectedError,
+    SkepError,
+    UnavailableError,
+)
+from skep.model.json import JsonObject
+from skep.model.spec import Key, Kind, StackSpec
+from skep.model.stack import StackContents, StackData
+from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectProblem, ObjectRef
+from skep.model.state import Revision
+from skep.planner.stack_objects import (
+    Inventory,
+    candidates,
+    data_of,
+    digest_of,
+    drivers_of,
+    foreign_network,
+    labels_of,
+    leftovers,
+    new_name,
+    owned,
+    stored_versions,
+)
+from skep.ports import ObjectDriver, Secrets
+from skep.store.documents import readable, spec_of
+
+
+def contents_of(history: Sequence[Revision]) -> list[StackContents]:
+    """The contents of a stack's readable revisions, newest first."""
+    specs = (spec_of(revision.spec) for revision in readable(tuple(history)))
+    return [spec.contents for spec in specs if isinstance(spec, StackSpec)]
+
+
+async def take_inventory(driver: ObjectDriver, stack: str, *, users: bool = True) -> Inventory:
+    """List a cluster's objects, and optionally their users."""
+    return Inventory(stack, {one.ref: one for one in await driver.objects()}, await driver.users() if users else {})
+
+
+class StackObjects:
+    """The objects of all stacks. Methods raise NotReadyError or UnavailableError if the cluster is unreachable."""
+
+    def __init__(self, catalog: SpecCatalog, drivers: ObjectDrivers, secrets: Secrets, event_log: EventLog) -> None:
+        self._catalog, self._drivers, self._secrets, self._event_log = catalog, drivers, secrets, event_log
+        self._held: dict[Key, dict[ObjectRef, bytes]] = {}
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    def lock(self, cluster: str) -> asyncio.Lock:
+        """Blocks removals. A deploy holds it from choosing versions until a stored revision protects them."""
+        return self._locks.setdefault(cluster, asyncio.Lock())
+
+    @asynccontextmanager
+    async def driver(self, cluster: str, stack: str) -> AsyncIterator[ObjectDriver]:
+        try:
+            yield await self._drivers.of(cluster, stack)
+        except UnavailableError:
+            self._drivers.doubt(cluster)
+            raise
+
+    # --- Requests
+
+    async def with_versions(
+        self, spec: StackSpec, history: Sequence[StackContents], driver: ObjectDriver | None, inventory: Inventory
+    ) -> StackSpec:
+        """Set `digest` and `deployed_as` of each config and secret. Changes nothing on the cluster.
+
+        Without a `driver`, only the history decides. `deployed_as` is empty if the content is neither sent nor known.
+        """
+
+        async def version(kind: DataKind, data: StackData) -> StackData:
+            stored = stored_versions((kind, data.name), history)
+            if data.content is None and not data.body.get("Driver"):
+                return replace(data, deployed_as=next((s.deployed_as for s in stored if s.digest == data.digest), ""))
+            data = replace(data, digest=digest_of(kind, data, self._secrets.keyed_hash))
+            for found in candidates((kind, data.name), inventory, stored):
+                if driver is not None and await _matches(driver, found, data.body, data.content):
+                    return replace(data, deployed_as=found.name)
+            return replace(data, deployed_as=new_name(kind, data, inventory, stored))
+
+        configs = tuple([await version("config", data) for data in spec.contents.configs])
+        secrets = tuple([await version("secret", data) for data in spec.contents.secrets])
+        return replace(spec, contents=replace(spec.contents, configs=configs, secrets=secrets))
+
+    @asynccontextmanager
+    async def staged(self, spec: StackSpec, cluster: str, inventory: Inventory | None) -> AsyncIterator[None]:
+        """Create the missing objects for a block that stores the spec. The caller holds the lock.
+
+        `inventory` is None if the cluster is unreachable. If the cluster rejects an object (RefusedError) or the block
+        fails, the new objects are removed again.
+        """
+        existing = inventory.objects if inventory else {}
+        pending: dict[ObjectRef, bytes] = {
+            (kind, data.deployed_as): data.content
+            for kind, data in data_of(spec.contents)
+            if data.content is not None and (kind, data.deployed_as) not in existing
+        }
+        held = self._held.get(spec.key, {})
+        try:
+            if inventory is not None:
+                with suppress(NotReadyError, UnavailableError):
+                    async with self.driver(cluster, spec.name) as driver:
+                        if problems := await self._create_missing(spec, driver, inventory, pending):
+                            raise RefusedError("\n".join(problem.message for problem in problems))
+                    pending = {}
+            self._held[spec.key] = held | pending
+            yield
+        except SkepError:
+            self._held[spec.key] = held
+            if inventory is not None:
+                await self._discard(spec, cluster, inventory)
+            raise
+        needed = {(kind, data.deployed_as) for kind, data in data_of(spec.contents)} if inventory is None else pending
+        self._held[spec.key] = {ref: value for ref, value in self._held.get(spec.key, {}).items() if ref in needed}
+
+    async def _discard(self, spec: StackSpec, cluster: str, before: Inventory) -> None:
+        with suppress(SkepError):
+            async with self.driver(cluster, spec.name) as driver:
+                now = await take_inventory(driver, spec.name, users=False)
+                created = [one for one in owned(now, [spec.contents]) if one.ref not in before.objects]
+                await self._remove(spec.key, driver, now, created)
+
+    # --- Reconciles
+
+    async def ensure(self, spec: StackSpec, cluster: str) -> tuple[ObjectProblem, ...]:
+        """Create the missing objects of a stored spec, and update labels. Returns the objects that are unusable."""
+        held = dict(self._held.get(spec.key, {}))
+        async with self.driver(cluster, spec.name) as driver:
+            inventory = await take_inventory(driver, spec.name, users=False)
+            problems = await self._create_missing(spec, driver, inventory, held)
+            for kind, data in data_of(spec.contents):
+                found = inventory.objects.get((kind, data.deployed_as))
+                if found is None:
+                    continue
+                if found.ref in held and not await _matches(driver, found, data.body, held[found.ref]):
+                    problems.append(_needs_deploy(kind, data, "already exists with other content"))
+                elif inventory.owns(found) and found.labels != labels_of(data):
+                    await driver.set_labels(found, labels_of(data))
+        done = {(kind, data.deployed_as) for kind, data in data_of(spec.contents)}
+        for ref in (held.keys() & done) - {(problem.kind, problem.name) for problem in problems}:
+            self._held.get(spec.key, {}).pop(ref, None)
+        return tuple(problems)
+
+    async def _create_missing(
+        self, spec: StackSpec, driver: ObjectDriver, inventory: Inventory, contents: Mapping[ObjectRef, bytes]
+    ) -> list[ObjectProblem]:
+        problems = []
+        for body in spec.contents.networks:
+            found = inventory.objects.get(("network", str(body["Name"])))
+            if found is None:
+                problems += await self._create(spec.key, driver, "network", driver.network_body(body), None)
+            elif not inventory.owns(found):
+                problems.append(ObjectProblem("network", found.name, foreign_network(found)))
+        for kind, data in data_of(spec.contents):
+            if (kind, data.deployed_as) in inventory.objects:
+                continue
+            content = contents.get((kind, data.deployed_as))
+            if content is None and not data.body.get("Driver"):
+                problems.append(_needs_deploy(kind, data, "is missing, and skep does not store its content"))
+            else:
+                body = {**data.body, "Name": data.deployed_as, "Labels": labels_of(data)}
+                problems += await self._create(spec.key, driver, kind, body, content)
+        return problems
+
+    async def _create(
+        self, key: Key, driver: ObjectDriver, kind: ObjectKind, body: JsonObject, content: bytes | None
+    ) -> list[ObjectProblem]:
+        name = str(body["Name"])
+        try:
+            await driver.create(kind, body, content)
+        except (ConflictError, RejectedError, NotFoundError) as error:
+            if isinstance(error, ConflictError) and any(one.ref == (kind, name) for one in await driver.objects()):
+                raise NotReadyError(f"{kind} {name} was just created by another request") from None
+            return [ObjectProblem(kind, name, str(error))]
+        self._event_log.say(key, f"{kind.capitalize()}Created", f"created {kind} {name}")
+        return []
+
+    async def collect(self, key: Key, cluster: str, *, prune: bool) -> tuple[str, ...]:
+        """Remove unneeded versions, and with `prune` the objects that are in no file. Returns the reasons to retry."""
+        async with self.lock(cluster), self.driver(cluster, key.name) as driver:
+            document = await self._catalog.get(key)
+            if document is None or document.fault:
+                return ()
+            history, inventory = contents_of(document.history), await take_inventory(driver, key.name, users=False)
+            newest = spec_of(document.spec)  # a deploy may have replaced the spec that asked to prune
+            prune = prune and isinstance(newest, StackSpec) and newest.prune
+            if all(one.change != "removed" for one in leftovers(inventory, history, (), prune=prune)):
+                return ()
+            inventory = replace(inventory, users=await driver.users())
+            decided = leftovers(inventory, history, await self.other_revisions(key), prune=prune)
+            unneeded = {(one.kind, one.name) for one in decided if one.change == "removed"}
+            return await self._remove(
+                key, driver, inventory, [one for ref, one in inventory.objects.items() if ref in unneeded]
+            )
+
+    async def other_revisions(self, key: Key) -> list[StackContents]:
+        """The kept revisions of all other stacks. Stacks can share a config or secret by giving it the same name."""
+        others = [document for document in await self._catalog.list(Kind.STACK) if document.key != key]
+        return [contents for document in others for contents in contents_of(document.history)]
+
+    async def remove(self, key: Key, cluster: str) -> tuple[str, ...]:
+        """Remove all objects of a deleted stack. Returns the reasons to retry."""
+        async with self.lock(cluster):
+            document = await self._catalog.get(key)
+            if document is None or not document.removed:
+                return ()
+            self.forget(key)
+            async with self.driver(cluster, key.name) as driver:
+                inventory = await take_inventory(driver, key.name)
+                return await self._remove(key, driver, inventory, owned(inventory, contents_of(document.history)))
+
+    async def _remove(
+        self, key: Key, driver: ObjectDriver, inventory: Inventory, objects: Iterable[ClusterObject]
+    ) -> tuple[str, ...]:
+        remaining = []
+        for found in objects:
+            try:
+                await driver.remove(found)
+            except ConflictError:
+                users = ", ".join(sorted(inventory.users.get(found.ref, ()))) or "a container"
+                remaining.append(f"{found.kind} {found.name} is still in use by {users}")
+            except RejectedError as error:
+                remaining.append(str(error))
+            else:
+                self._event_log.say(key, f"{found.kind.capitalize()}Removed", f"removed {found.kind} {found.name}")
+        return tuple(remaining)
+
+    def forget(self, key: Key) -> None:
+        """Drop the content that waits for the stack's cluster."""
+        self._held.pop(key, None)
+
+
+async def _matches(driver: ObjectDriver, found: ClusterObject, body: JsonObject, content: bytes | None) -> bool:
+    if drivers_of(found.spec) != drivers_of(body):
+        return False
+    try:
+        return content is None or await driver.has_content(found, content)
+    except NotFoundError:
+        return False
+
+
+def _needs_deploy(kind: DataKind, data: StackData, reason: str) -> ObjectProblem:
+    message = f"{kind} {data.deployed_as} {reason}. Deploy the stack again"
+    return ObjectProblem(kind, data.deployed_as, message, needs_deploy=True)
