@@ -17,7 +17,7 @@ from skep.model.spec import GroupSpec, Spec, WorkloadSpec
 from skep.model.state import Desired, Record, Revision
 from skep.model.views import FieldView, RevisionView
 from skep.planner.messages import explain_field
-from skep.specs.canonical import hidden_text, looks_secret, to_json
+from skep.specs.canonical import hidden_text, looks_secret, shown_text, to_json
 from skep.specs.validation import with_octal_modes
 from skep.store.documents import Pause, SpecDocument, is_readable, spec_of
 
@@ -253,8 +253,11 @@ _NOTHING = object()
 _PLUGIN = re.compile(r"Properties\.(Instance|Flavor)\.Properties\b")
 """Paths of plugin-specific properties."""
 
-_FREE = re.compile(r"(Args|Command|Labels|HealthCheck)\b")
+_FREE = re.compile(r"(Args|Command|(Service|Container)?Labels|HealthCheck)\b")
 """Workload fields that may contain secrets."""
+
+_LOG_ROTATION = re.compile(r"Logging\.Options\.max-(size|file)")
+"""The only driver options whose values are shown. Drivers take credentials under any name."""
 
 
 def changes(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[str, ...]:
@@ -271,11 +274,13 @@ def fields(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[FieldV
         one, other = spec_of(before), spec_of(after)
     except InvalidError:  # an unreadable stored spec
         return ()
-    old, new = (json.loads(with_octal_modes(to_json(spec).decode())) for spec in (one, other))
+    old, new = (json.loads(with_octal_modes(shown_text(spec))) for spec in (one, other))
     found = tuple(_differences(old, new, "", hidden))
-    if found or not (isinstance(one, WorkloadSpec) and isinstance(other, WorkloadSpec)) or one.env == other.env:
+    if found or not (isinstance(one, WorkloadSpec) and isinstance(other, WorkloadSpec)):
         return found
-    return (FieldView("Env", "changed", secret=True),)
+    if one.env != other.env:
+        return (FieldView("Env", "changed", secret=True),)
+    return (FieldView("Stack", "changed", secret=True),) if one.stack != other.stack else ()
 
 
 def _differences(before: Any, after: Any, path: str, hidden: bool) -> Iterator[FieldView]:
@@ -315,8 +320,10 @@ def _text(value: Any) -> str:
 
 
 def _is_secret(path: str, *texts: str) -> bool:
-    if path.startswith("Env."):
+    if path.startswith("Env.") or (path.startswith("Logging.Options.") and not _LOG_ROTATION.fullmatch(path)):
         return True
+    if path in ("Mounts", "Networks"):
+        return any('"Options":' in text or ('"Labels":' in text and looks_secret("", text)) for text in texts)
     if not (_PLUGIN.match(path) or _FREE.match(path)):
         return False
     return looks_secret(path, *texts)
@@ -331,7 +338,7 @@ def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
         read = spec_of(spec)
     except InvalidError:
         return "{}" if hide else spec.decode(errors="replace")
-    return with_octal_modes(hidden_text(read, hide) if hide else to_json(read).decode())
+    return with_octal_modes(hidden_text(read, hide) if hide else shown_text(read))
 
 
 def history_view(document: SpecDocument, hide: Callable[[str], str] | None = None) -> tuple[RevisionView, ...]:

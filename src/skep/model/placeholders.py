@@ -5,7 +5,9 @@ everything except the placeholders listed here.
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+
+from skep.model.spec import WorkloadSpec
 
 NODE_NAME, NODE_ID = "Node.Hostname", "Node.ID"
 OF_NODES = frozenset({NODE_NAME, NODE_ID})
@@ -43,3 +45,19 @@ def example(text: str) -> str:
 def asked_for(text: str) -> frozenset[str]:
     """The names of the placeholders in a text."""
     return frozenset(part[1] for part in _PART.finditer(text) if part[1])
+
+
+def templated_fields(spec: WorkloadSpec) -> Iterator[tuple[str, str]]:
+    """The path and value of each field that may contain placeholders."""
+    yield from ((f"Env.{name}", value) for name, value in spec.env)
+    yield "Hostname", spec.hostname
+    for index, mount in enumerate(spec.mounts):
+        yield f"Mounts[{index}].Source", mount.source
+        yield f"Mounts[{index}].Target", mount.target
+        yield from ((f"Mounts[{index}].Options.{name}", value) for name, value in mount.options)
+        yield from ((f"Mounts[{index}].Labels.{name}", value) for name, value in mount.labels)
+
+
+def go_template_fields(spec: WorkloadSpec) -> list[str]:
+    """The paths of the fields with a Go template that is not one of the placeholders."""
+    return [path for path, text in templated_fields(spec) if for_swarm(text) != text]

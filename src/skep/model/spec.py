@@ -5,7 +5,10 @@ from enum import StrEnum
 from typing import Literal
 
 from skep.model.json import NULL, RawJson
-from skep.model.stack import ResolveImage, StackContents
+from skep.model.stack import ResolveImage, StackContents, StackOrigin
+
+Pairs = tuple[tuple[str, str], ...]
+"""An immutable map of names to values."""
 
 
 class Kind(StrEnum):
@@ -80,6 +83,7 @@ def share(amount: Amount, count: int, *, up: bool) -> int:
 
 
 FailureAction = Literal["pause", "rollback", "continue"]
+Order = Literal["stop-first", "start-first"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +93,9 @@ class Rolling:
     Amounts stay as written, so that a percentage follows the count. `failure_action` applies if more than
     `failure_ratio_max` (0 to 1) of the replacements fail, or after `progress_deadline_s` (0: never) without progress
     (W46, W47).
+
+    `parallelism` (0: all at once) and `order` are Docker's alternative to the two amounts. `delay_s` and `monitor_s`
+    are its alternative to `min_ready_s`.
     """
 
     max_surge: Amount | None = None
@@ -96,6 +103,22 @@ class Rolling:
     min_ready_s: float | None = None
     progress_deadline_s: float = 600.0
     failure_action: FailureAction | None = None
+    failure_ratio_max: float = 0.0
+    parallelism: int | None = None
+    order: Order | None = None
+    delay_s: float | None = None
+    monitor_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Rollback:
+    """The settings of an automatic rollback, with Docker's defaults."""
+
+    parallelism: int = 1
+    order: Order = "stop-first"
+    delay_s: float | None = None
+    monitor_s: float | None = None
+    failure_action: Literal["pause", "continue"] = "pause"
     failure_ratio_max: float = 0.0
 
 
@@ -126,16 +149,41 @@ class Port:
     published: int = 0
     protocol: Literal["tcp", "udp", "sctp"] = "tcp"
     mode: Literal["ingress", "host"] = "ingress"
+    host_ip: str = ""
+
+
+MountType = Literal["volume", "bind", "tmpfs", "image", "npipe", "cluster"]
+Propagation = Literal["private", "rprivate", "shared", "rshared", "slave", "rslave"]
 
 
 @dataclass(frozen=True, slots=True)
 class Mount:
-    """A volume, a folder of the node, or memory. `source` is empty for tmpfs and anonymous volumes."""
+    """A volume, a folder of the node, or memory. `source` is empty for tmpfs and anonymous volumes.
 
-    type: Literal["volume", "bind", "tmpfs"]
+    `driver`, `options` and `labels` apply when a node creates the volume. `size` and `mode` belong to tmpfs.
+    """
+
+    type: MountType
     target: str
     source: str = ""
     read_only: bool = False
+    driver: str = ""
+    options: Pairs = field(default=(), repr=False)
+    labels: Pairs = ()
+    no_copy: bool = False
+    subpath: str = ""
+    propagation: Propagation | None = None
+    size: int = 0
+    mode: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class NetworkAttachment:
+    """A workload's additional DNS names and driver options on one of its networks."""
+
+    name: str
+    aliases: tuple[str, ...] = ()
+    options: Pairs = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,13 +195,14 @@ class Resources:
     limit_pids: int = 0
     reserve_nano_cpus: int = 0
     reserve_memory_bytes: int = 0
+    reserve_generic: tuple[tuple[str, int], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class HealthCheck:
     """Docker's health check; 0 selects the engine's default (W37).
 
-    `test` has Docker's form: `("CMD", …)`, `("CMD-SHELL", line)` or `("NONE",)`.
+    `test` has Docker's form: `("CMD", …)`, `("CMD-SHELL", line)` or `("NONE",)`. If empty, the image's test is used.
     """
 
     test: tuple[str, ...]
@@ -161,6 +210,7 @@ class HealthCheck:
     timeout_s: float = 0
     retries: int = 0
     start_period_s: float = 0
+    start_interval_s: float = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,21 +224,32 @@ class FileRef:
     mode: int = 0o444
 
 
+RestartPolicy = Literal["always", "on-failure", "none", "never", "until-success"]
+
+
 @dataclass(frozen=True, slots=True)
 class Restart:
     """The policy for replacing exited containers. `attempts_max` 0 means no limit (W38).
 
     The count resets after a container has run for `window_s`. `policy` never makes the workload a job: exit code 0
-    completes a replica, and a failed one is replaced only if `attempts_max` is above 1 (W54).
+    completes a replica, and a failed one is replaced only if `attempts_max` is above 1 (W54). until-success is a job
+    that retries by default. on-failure and none are not jobs: a replica is ready while it runs, but it may complete.
     """
 
     attempts_max: int = 0
     window_s: float = 600.0
-    policy: Literal["always", "never"] = "always"
+    policy: RestartPolicy = "always"
+    delay_s: float | None = None
 
     @property
     def once(self) -> bool:
-        return self.policy == "never"
+        """Whether the workload is a job."""
+        return self.policy in ("never", "until-success")
+
+    @property
+    def may_complete(self) -> bool:
+        """Whether a replica that exits with code 0 stays stopped."""
+        return self.policy != "always"
 
 
 @dataclass(frozen=True, slots=True)
@@ -217,11 +278,65 @@ class Gpus:
 
 
 @dataclass(frozen=True, slots=True)
+class Capabilities:
+    """Changes to Docker's default Linux capabilities. Names have the prefix `CAP_`, except `ALL`."""
+
+    add: tuple[str, ...] = ()
+    drop: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Ulimit:
+    """A resource limit of a process; -1 is unlimited."""
+
+    soft: int
+    hard: int
+
+
+@dataclass(frozen=True, slots=True)
+class Logging:
+    """A log driver and its options. An empty `driver` selects the engine's default."""
+
+    driver: str = ""
+    options: Pairs = field(default=(), repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Dns:
+    """The contents of a container's resolv.conf."""
+
+    servers: tuple[str, ...] = ()
+    search: tuple[str, ...] = ()
+    options: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraHost:
+    """An entry of a container's /etc/hosts."""
+
+    name: str
+    ip: str
+
+
+@dataclass(frozen=True, slots=True)
+class CredentialSpec:
+    """The source of a Windows container's managed service account. At most one field is set."""
+
+    config: str = ""
+    file: str = ""
+    registry: str = ""
+
+
+Isolation = Literal["default", "process", "hyperv"]
+
+
+@dataclass(frozen=True, slots=True)
 class WorkloadSpec:
     """`count` containers of `image` on a cluster: a cluster state object, as /submit takes it.
 
     `cluster` is empty where there is only one. `command` replaces the image's entrypoint, `args` its command.
     With `mode` global there is one container on each node and `count` is not used.
+    `attachments` has an entry for each of `networks` that has aliases or options.
     """
 
     name: str
@@ -248,6 +363,37 @@ class WorkloadSpec:
     privileged: bool = False
     devices: tuple[Device, ...] = ()
     gpus: Gpus | None = None
+    attachments: tuple[NetworkAttachment, ...] = ()
+    service_labels: Pairs = ()
+    container_labels: Pairs = ()
+    unset_env: tuple[str, ...] = ()
+    go_templates: bool = False
+    hostname: str = ""
+    working_dir: str = ""
+    groups: tuple[str, ...] = ()
+    init: bool | None = None
+    read_only: bool = False
+    tty: bool = False
+    stdin: bool = False
+    stop_signal: str = ""
+    capabilities: Capabilities = Capabilities()
+    ulimits: tuple[tuple[str, Ulimit], ...] = ()
+    sysctls: Pairs = ()
+    oom_score_adj: int = 0
+    logging: Logging = Logging()
+    dns: Dns = Dns()
+    extra_hosts: tuple[ExtraHost, ...] = ()
+    isolation: Isolation = "default"
+    credential_spec: CredentialSpec = CredentialSpec()
+    endpoint_mode: Literal["vip", "dnsrr"] = "vip"
+    spread: tuple[str, ...] = ()
+    max_per_node: int = 0
+    rollback: Rollback | None = None
+    shm_size: int = 0
+    security_options: tuple[str, ...] = ()
+    pid_mode: Literal["host"] | None = None
+    ipc_mode: Literal["host", "private", "shareable", "none"] | None = None
+    stack: StackOrigin | None = None
 
     @property
     def key(self) -> Key:

@@ -70,9 +70,12 @@ class StackOrigin:
 
     A Swarm gets `body` instead of a spec rendered from the workload's fields. Swarm restarts tasks even if a template
     differs only in empty parts, so only Docker's exact form lets skep and Docker take over from each other.
+
+    The workload's other fields, except its count and cluster, are derived from `body` and `engine_only`.
     """
 
     stack: str
     service: str
     body: JsonObject = field(repr=False, hash=False)
     resolve_image: ResolveImage = "always"
+    engine_only: JsonObject = field(default_factory=dict, hash=False)

@@ -2,9 +2,13 @@
 
 A workload is written from its schema, in the schema's order and without defaults. A new field needs no code here if the
 dataclass uses the same name as the schema, with or without the suffix `_s`. Plugin Properties are kept as written.
+
+A stack's service is stored as its Engine API body, because Docker accepts more than the workload schema does. Its
+fields are derived when it is read. Users see these fields, and never the body.
 """
 
 import json
+import math
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import fields, replace
@@ -13,29 +17,56 @@ from typing import Any
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
-from skep.model.spec import Device, Gpus, GroupSpec, PluginRef, Resources, Spec, StackSpec, WorkloadSpec
+from skep.model.spec import (
+    Device,
+    Gpus,
+    GroupSpec,
+    HealthCheck,
+    Pairs,
+    PluginRef,
+    Resources,
+    Restart,
+    Spec,
+    StackSpec,
+    WorkloadSpec,
+)
+from skep.model.stack import StackOrigin, StackService
 from skep.specs import stack
 from skep.specs.json_reader import Shape, read_json
 from skep.specs.parse import ParsedSpec, spec_of
+from skep.specs.stack_service import workload_of
 from skep.specs.validation import Form, Properties, documented, forms
-from skep.specs.workload import NANO, WorkloadDocument
+from skep.specs.workload import FOREVER, INHERIT, NANO, NetworkPart, WorkloadDocument
 
 _RENAMED = {"max_attempts": "attempts_max", "max_failure_ratio": "failure_ratio_max", "device_ids": "ids"}
 """Schema fields that have a different name in their dataclass."""
 
 _GROUP = b'{"ID":'
+_STACK_SERVICE = b'{"StackService":'
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 def to_json(spec: Spec) -> bytes:
     """The spec as compact JSON. Equal specs give equal bytes."""
+    if isinstance(spec, WorkloadSpec) and spec.stack:
+        return _stack_service(spec, spec.stack)
     if isinstance(spec, StackSpec):
         return stack.compact(stack.document(spec)).encode()
     return (_group(spec) if isinstance(spec, GroupSpec) else _encode(_object(spec, WorkloadDocument))).encode()
 
 
+def shown_text(spec: Spec) -> str:
+    """The text that users see. It differs from the stored text only for a stack's service."""
+    if isinstance(spec, WorkloadSpec) and spec.stack:
+        origin = {"Name": spec.stack.stack, "Service": spec.stack.service, "ResolveImage": spec.stack.resolve_image}
+        return _encode(_object(spec, WorkloadDocument) | {"Stack": origin})
+    return to_json(spec).decode()
+
+
 def from_json(text: bytes) -> Spec:
     """Read a spec that `to_json` wrote. Raises InvalidError for an invalid text."""
+    if text.startswith(_STACK_SERVICE):
+        return _read_stack_service(text)
     reading = read_json(text.decode(errors="surrogateescape"))
     if reading.faults:
         raise InvalidError(reading.faults)
@@ -79,6 +110,32 @@ def _join(**texts: str) -> str:
     return "{" + ",".join(f'"{name}":{text}' for name, text in texts.items() if text) + "}"
 
 
+# --- Services of stacks
+
+
+def _stack_service(spec: WorkloadSpec, origin: StackOrigin) -> bytes:
+    stored = {
+        "Stack": origin.stack,
+        "Service": origin.service,
+        "Cluster": spec.cluster,
+        "Count": spec.count,
+        "ResolveImage": origin.resolve_image,
+        "Body": origin.body,
+        "EngineOnly": origin.engine_only,
+    }
+    return json.dumps({"StackService": stored}, sort_keys=True, separators=(",", ":")).encode()
+
+
+def _read_stack_service(text: bytes) -> WorkloadSpec:
+    try:
+        stored = json.loads(text)["StackService"]
+        service = StackService(stored["Service"], stored["Body"], engine_only=stored["EngineOnly"])
+        spec = workload_of(service, stored["Stack"], stored["Cluster"], stored["ResolveImage"])
+        return replace(spec, count=int(stored["Count"]))
+    except (ValueError, KeyError, TypeError) as error:
+        raise InvalidError([Fault("is not a valid service of a stack")]) from error
+
+
 # --- Workloads
 
 
@@ -91,6 +148,9 @@ def _object(part: Any, schema: type[Properties]) -> dict[str, object]:
         for name, attribute, default, form in _layout(part.__class__, schema)
         if (value := getattr(part, attribute)) is not default and value != default
     }
+    if isinstance(part, WorkloadSpec) and part.attachments:
+        attached = {one.name: _object(one, NetworkPart) for one in part.attachments}
+        written["Networks"] = [attached.get(name, name) for name in part.networks]
     match part:
         case WorkloadSpec(mode="global"):  # Mode takes the position of Count
             del written["Count"]
@@ -99,6 +159,10 @@ def _object(part: Any, schema: type[Properties]) -> dict[str, object]:
             del written["Target"]
         case Gpus() if part.count < 0:
             written["Count"] = "all"
+        case HealthCheck(test=()):
+            written["Test"] = INHERIT
+        case Restart(window_s=math.inf):
+            written["Window"] = FOREVER
     return written
 
 
@@ -115,7 +179,7 @@ def _layout(kind: type, schema: type[Properties]) -> list[tuple[str, str, object
 
 
 def _value(value: Any, form: Form) -> object:
-    if form.model:
+    if form.model and not isinstance(value, str):  # a network without options is written as its name
         return _object(value, form.model)
     if form.inner and form.native is Shape.OBJECT:
         return {name: _value(item, form.inner) for name, item in value}
@@ -127,7 +191,11 @@ def _value(value: Any, form: Form) -> object:
 def _resources(part: Resources) -> dict[str, object]:
     """The dataclass is flat and counts nano-CPUs. The division is reversible below 2^53, or nine million cores."""
     limits = _nonzero(Cpus=_number(part.limit_nano_cpus / NANO), Memory=part.limit_memory_bytes, Pids=part.limit_pids)
-    reservations = _nonzero(Cpus=_number(part.reserve_nano_cpus / NANO), Memory=part.reserve_memory_bytes)
+    reservations = _nonzero(
+        Cpus=_number(part.reserve_nano_cpus / NANO),
+        Memory=part.reserve_memory_bytes,
+        Generic=dict(part.reserve_generic),
+    )
     return _nonzero(Limits=limits, Reservations=reservations)
 
 
@@ -172,7 +240,8 @@ def looks_secret(path: str, *texts: str) -> bool:
 def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
     """The canonical text of a spec for viewers: a keyed hash for each value of Env and of the plugins' Properties.
 
-    Commands and labels are hidden if they look like a password or a login.
+    The options of log, volume and network drivers are hidden too. Commands and labels are hidden
+    if they look like a password or a login.
     Equal values have equal hashes, so that viewers can tell that a value was changed.
     """
 
@@ -187,7 +256,7 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
         )
     else:
         hidden = _workload(spec, hide)
-    return to_json(hidden).decode()
+    return shown_text(hidden)
 
 
 def _workload(spec: WorkloadSpec, hide: Callable[[str], str]) -> WorkloadSpec:
@@ -195,10 +264,22 @@ def _workload(spec: WorkloadSpec, hide: Callable[[str], str]) -> WorkloadSpec:
         spec = replace(spec, command=tuple(map(hide, spec.command)), args=tuple(map(hide, spec.args)))
     if (check := spec.health_check) is not None and looks_secret("", " ".join(check.test)):
         spec = replace(spec, health_check=replace(check, test=(check.test[0], *map(hide, check.test[1:]))))
+
+    def values(pairs: Pairs) -> Pairs:
+        return tuple((name, hide(value)) for name, value in pairs)
+
+    def labels(pairs: Pairs) -> Pairs:
+        return tuple((name, hide(value) if looks_secret(name, value) else value) for name, value in pairs)
+
     return replace(
         spec,
-        env=tuple((name, hide(value)) for name, value in spec.env),
-        labels=tuple((name, hide(value) if looks_secret(name, value) else value) for name, value in spec.labels),
+        env=values(spec.env),
+        labels=labels(spec.labels),
+        service_labels=labels(spec.service_labels),
+        container_labels=labels(spec.container_labels),
+        logging=replace(spec.logging, options=values(spec.logging.options)),
+        mounts=tuple(replace(one, options=values(one.options), labels=labels(one.labels)) for one in spec.mounts),
+        attachments=tuple(replace(one, options=values(one.options)) for one in spec.attachments),
     )
 
 
@@ -250,6 +331,12 @@ def _texts(spec: Spec) -> Iterator[tuple[str, str]]:
     else:
         yield from ((f"Env.{name}", value) for name, value in spec.env)
         yield from ((f"Labels.{name}", value) for name, value in spec.labels)
+        yield from _leaves(dict(spec.service_labels), "ServiceLabels")
+        yield from _leaves(dict(spec.container_labels), "ContainerLabels")
+        yield from _leaves(dict(spec.logging.options), "Logging.Options")
+        yield from _leaves([{"Options": dict(m.options), "Labels": dict(m.labels)} for m in spec.mounts], "Mounts")
+        for network in spec.attachments:
+            yield from _leaves(dict(network.options), f"Networks[{spec.networks.index(network.name)}].Options")
         yield from _leaves([*spec.command], "Command")
         yield from _leaves([*spec.args], "Args")
         yield from _leaves([*spec.health_check.test] if spec.health_check else None, "HealthCheck.Test")

@@ -186,6 +186,9 @@ def _spec(node: Node) -> tuple[Spec | None, list[Fault]]:
     if kind == "group":
         group, faults = bind(node, GroupDocument)
         return (group.spec() if group else None), faults
+    if stack := next((item for item in node.fields if item.name.casefold() == "stack"), None):
+        message = "is set by skep for the services of a stack; change the stack file and run `skep stack deploy`"
+        return None, [Fault(message, "Stack", line=stack.line)]
     workload, faults = bind(node, WorkloadDocument)
     return (workload.spec() if workload else None), faults
 

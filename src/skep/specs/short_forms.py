@@ -29,6 +29,7 @@ _IMAGE = re.compile(
 IMAGE_MAX = 400
 """Registries allow 255 characters for the name. The rest leaves room for a tag or a digest."""
 
+_NETWORK = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
 _CONSTRAINT = re.compile(r"\s*([a-zA-Z_][-a-zA-Z0-9_.]*)\s*(==|!=)\s*(\S(?:.*\S)?)\s*")
 _CONSTRAINT_KEYS = re.compile(
     r"node\.(?:id|ip|hostname|role|platform\.os|platform\.arch)|(?:node|engine)\.labels\.[-a-z0-9_.]+", re.IGNORECASE
@@ -63,6 +64,11 @@ def image_fault(image: str) -> str:
     return "must be an image reference such as nginx, nginx:1.27 or registry.example.com:5000/team/web:1"
 
 
+def network_fault(name: str) -> str:
+    """Validate the name of a network."""
+    return "" if _NETWORK.fullmatch(name) else "must be the name of a network: letters, digits and - _ ."
+
+
 def constraint_fault(constraint: str) -> str:
     """Validate a placement constraint by SwarmKit's rules."""
     match = _CONSTRAINT.fullmatch(constraint)
@@ -87,6 +93,12 @@ def label_fault(name: str) -> str:
     if name.startswith(_LABELS_OF_OTHERS[1]):
         return "is reserved for Docker"
     return ""
+
+
+def scoped_label_fault(name: str) -> str:
+    """Validate a label of only the service or only its containers. Docker's add-ons read `com.docker.*` there."""
+    is_add_on = name.startswith("com.docker.") and not name.startswith(("com.docker.stack.", "com.docker.swarm."))
+    return "" if is_add_on else label_fault(name)
 
 
 def duplicates(values: tuple[object, ...]) -> Iterator[tuple[int, int]]:
@@ -147,6 +159,13 @@ def mount(given: Json) -> object:
 def file_ref(given: Json) -> object:
     """The name of a secret or config."""
     return {"Source": given} if isinstance(given, str) else given
+
+
+def network(given: Json) -> object:
+    """The name of a network."""
+    if isinstance(given, str) and (message := network_fault(given)):
+        raise ValueError(message)
+    return {"Name": given} if isinstance(given, str) else given
 
 
 def restart(given: Json) -> object:

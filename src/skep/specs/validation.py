@@ -37,11 +37,11 @@ _BARE = re.compile(r"[1-7]?([4-7])([0145-7])([0145-7])")
 _DECIMAL = frozenset({0o776, 0o777})
 """Written in decimal, 510 and 511: the only such modes whose digits are a usual octal mode as well."""
 
-_FILES = ("secrets", "configs")
+_FILES = ("secrets", "configs", "mounts")
 
 
 def is_file_mode(keys: tuple[str, ...]) -> bool:
-    """Whether these keys, from the document down, lead to the mode of a secret or config."""
+    """Whether these keys, from the document down, lead to the mode of a secret, config or tmpfs mount."""
     return len(keys) == 2 and keys[0].casefold() in _FILES and keys[1].casefold() == "mode"
 
 
@@ -273,7 +273,7 @@ def listed(names: Sequence[str]) -> str:
 
 M = TypeVar("M", bound="Properties")
 
-_ACRONYMS = {"id": "ID", "ids": "IDs", "gpus": "GPUs", "uid": "UID", "gid": "GID", "ip": "IP", "url": "URL"}
+_ACRONYMS = {word.lower(): word for word in ("ID", "IDs", "GPUs", "UID", "GID", "IP", "URL", "DNS", "TTY")}
 
 
 def documented(name: str) -> str:
@@ -348,7 +348,20 @@ _SYNONYMS = {
     "Policy": ("condition",),
     "Updating": ("updateconfig", "strategy", "updatestrategy", "rollingupdate"),
     "MaxUnavailable": ("parallelism",),
-    "MinReady": ("minreadyseconds", "monitor", "delay"),
+    "MinReady": ("minreadyseconds",),
+    "Rollback": ("rollbackconfig",),
+    "Capabilities": ("capadd", "capdrop"),
+    "WorkingDir": ("workdir", "dir"),
+    "Groups": ("groupadd", "supplementalgroups"),
+    "Stdin": ("stdinopen", "openstdin", "interactive"),
+    "Logging": ("logdriver", "logopt"),
+    "DNS": ("dnssearch", "dnsopt", "dnsconfig"),
+    "Servers": ("nameservers",),
+    "ExtraHosts": ("hosts", "addhost", "hostaliases"),
+    "Spread": ("preferences", "topologyspreadconstraints"),
+    "MaxPerNode": ("maxreplicaspernode", "maxreplicas"),
+    "Options": ("driveropts",),
+    "Generic": ("genericresources",),
     "Target": ("containerport", "targetport", "mountpath", "destination"),
     "Published": ("hostport", "nodeport"),
     "Interval": ("periodseconds",),
@@ -472,7 +485,7 @@ class _Binder:
         return {item.name: self.bind(inner, item.node, under(path, item.name)) for item in node.fields}
 
     def _model(self, model: type[Properties], node: Node, path: Path) -> object:
-        known = {(info.alias or name).casefold(): name for name, info in model.model_fields.items()}
+        known = _field_names(model)
         self._twice(node, path, lambda name: _alias(model, known.get(name.casefold(), name)), fold=True)
         if not self._lenient:
             self.faults += _unknown(model, [item for item in node.fields if item.name.casefold() not in known], path)
@@ -503,6 +516,12 @@ class _Binder:
             self._distinct(item.node, under(path, item.name))
         for index, child in enumerate(node.items):
             self._distinct(child, under(path, index))
+
+
+@cache
+def _field_names(model: type[Properties]) -> Mapping[str, str]:
+    """The Python name of each field, by its documented name in lower case."""
+    return {(info.alias or name).casefold(): name for name, info in model.model_fields.items()}
 
 
 def _alias(model: type[Properties], name: str) -> str:

@@ -3,29 +3,64 @@
 The order of a schema's fields is their order in the stored JSON. Do not reorder existing fields.
 """
 
+import math
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Annotated, Literal, get_args
 
-from pydantic import AfterValidator, BeforeValidator, Field
+from pydantic import AfterValidator, BeforeValidator, Field, WrapValidator
 
 from skep.model.errors import Fault
 from skep.model.placeholders import example
 from skep.model.spec import (
     Amount,
+    Capabilities,
+    CredentialSpec,
+    Dns,
     FailureAction,
     FileRef,
     HealthCheck,
+    Isolation,
+    Logging,
     Mount,
+    MountType,
+    NetworkAttachment,
+    Order,
     Port,
+    Propagation,
     Resources,
     Restart,
+    RestartPolicy,
+    Rollback,
     Rolling,
     WorkloadSpec,
 )
 from skep.specs import short_forms
 from skep.specs.devices import DevicePart, GpusPart, expand_device, expand_gpus
-from skep.specs.short_forms import VARIABLE, constraint_fault, label_fault
+from skep.specs.runtime_options import (
+    Address,
+    CapabilitiesPart,
+    CredentialSpecPart,
+    DnsPart,
+    ExtraHosts,
+    Hostname,
+    LoggingPart,
+    Options,
+    SecurityOption,
+    Signal,
+    Ulimits,
+    Word,
+    expand_dns,
+    expand_logging,
+)
+from skep.specs.short_forms import (
+    VARIABLE,
+    constraint_fault,
+    image_fault,
+    label_fault,
+    network_fault,
+    scoped_label_fault,
+)
 from skep.specs.validation import (
     COUNT_MAX,
     OCTAL,
@@ -90,6 +125,10 @@ def _is_ratio(given: object) -> object:
 
 Action = Annotated[FailureAction, BeforeValidator(_is_action)]
 Ratio = Annotated[float, BeforeValidator(_is_ratio)]
+Count = Annotated[int, Field(ge=0, le=COUNT_MAX)]
+
+_ALTERNATIVES = {("Parallelism", "Order"): ("MaxSurge", "MaxUnavailable"), ("Delay", "Monitor"): ("MinReady",)}
+"""Docker's rollout settings, and the settings that they replace."""
 
 
 class RollingPart(Properties):
@@ -101,14 +140,22 @@ class RollingPart(Properties):
     progress_deadline: Duration = PROGRESS_DEADLINE_S
     failure_action: Action | None = None
     max_failure_ratio: Ratio = 0.0
+    parallelism: Count | None = None
+    order: Order | None = None
+    delay: Duration | None = None
+    monitor: Duration | None = None
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         """With a MinReady of ProgressDeadline or more, every rollout would miss its deadline."""
         yield from both_zero(given)
-        ready_s, deadline_s = _seconds(given, "MinReady", 0.0), _seconds(given, "ProgressDeadline", PROGRESS_DEADLINE_S)
-        if 0 < deadline_s <= ready_s:
-            yield Fault("must be shorter than ProgressDeadline (default 10m)", "MinReady")
+        for field in ("MinReady", "Delay", "Monitor"):
+            if 0 < _seconds(given, "ProgressDeadline", PROGRESS_DEADLINE_S) <= _seconds(given, field, 0.0):
+                yield Fault("must be shorter than ProgressDeadline (default 10m)", field)
+        for fields, others in _ALTERNATIVES.items():
+            if not given.keys().isdisjoint(others):
+                message = f"can't be combined with {' or '.join(others)}; leave one out"
+                yield from (Fault(message, field) for field in fields if field in given)
 
     def spec(self) -> Rolling:
         return Rolling(
@@ -118,6 +165,26 @@ class RollingPart(Properties):
             self.progress_deadline,
             self.failure_action,
             self.max_failure_ratio,
+            self.parallelism,
+            self.order,
+            self.delay,
+            self.monitor,
+        )
+
+
+class RollbackPart(Properties):
+    """`Rollback`: the pace of an automatic rollback."""
+
+    parallelism: Count = 1
+    order: Order = "stop-first"
+    delay: Duration | None = None
+    monitor: Duration | None = None
+    failure_action: Literal["pause", "continue"] = "pause"
+    max_failure_ratio: Ratio = 0.0
+
+    def spec(self) -> Rollback:
+        return Rollback(
+            self.parallelism, self.order, self.delay, self.monitor, self.failure_action, self.max_failure_ratio
         )
 
 
@@ -130,10 +197,10 @@ def _seconds(given: Mapping[str, object], field: str, default_s: float) -> float
     return float(read) if isinstance(read, int | float) else default_s
 
 
-def faults_of_jobs(updating: object) -> Iterator[Fault]:
+def faults_of_jobs(updating: object, policy: object) -> Iterator[Fault]:
     """A job serves no traffic, so a pause or rollback has nothing to protect. Its failures are only reported."""
     if isinstance(updating, Mapping) and updating.get("FailureAction", "continue") != "continue":
-        yield Fault("must be continue for a job (Restart never)", "Updating.FailureAction")
+        yield Fault(f"must be continue for a job (Restart {policy})", "Updating.FailureAction")
 
 
 def faults_of_global(updating: object) -> Iterator[Fault]:
@@ -155,8 +222,9 @@ CPUS_MIN = 0.001
 CPUS_MAX = 9_000_000
 """SwarmKit's bounds: at least 1e6 nano-CPUs, and nano-CPUs are a signed 64-bit number."""
 
-_NETWORK = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]*")
+_SPREAD = re.compile(r"(node|engine)\.labels\.\S+", re.IGNORECASE)
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
+_WINDOWS_PATH = re.compile(r"[a-zA-Z]:[\\/]|\\\\")
 _ID = re.compile(r"[0-9]{1,10}")
 
 NANO = 1_000_000_000
@@ -172,12 +240,18 @@ RESTART_WINDOW_S = Restart().window_s
 WINDOW_MIN_S = 1.0
 """A shorter run does not count as a successful start."""
 
+INHERIT = ("INHERIT",)
+"""The health test that keeps the test of the image."""
+
+FOREVER = "forever"
+"""The restart window that never resets the attempts."""
+
 FILE_MODE = 0o444
 """The default mode of secrets and configs: world-readable, as in Docker."""
 
 
 def _path_fault(path: str) -> str:
-    return "" if path.startswith("/") and path.strip("/") else "must be an absolute path other than /"
+    return "" if _is_absolute(path) and path.strip("/") else "must be an absolute path other than /"
 
 
 def _variable_fault(name: str) -> str:
@@ -188,8 +262,24 @@ def _id_fault(text: str) -> str:
     return "" if _ID.fullmatch(text) else 'must be a number in quotes such as "1000"'
 
 
-def _network_fault(name: str) -> str:
-    return "" if _NETWORK.fullmatch(name) else "must be the name of a network: letters, digits and - _ ."
+def _spread_fault(label: str) -> str:
+    return "" if _SPREAD.fullmatch(label) else "must look like node.labels.NAME or engine.labels.NAME"
+
+
+def _directory_fault(path: str) -> str:
+    return "" if not path or _is_absolute(path) else "must be an absolute path"
+
+
+def _subpath_fault(path: str) -> str:
+    return "must be a relative path without .." if path.startswith("/") or ".." in path.split("/") else ""
+
+
+def _is_absolute(path: str) -> bool:
+    return path.startswith("/") or _WINDOWS_PATH.match(path) is not None
+
+
+def _or_forever(given: object, validate: Callable[[object], float]) -> float:
+    return math.inf if given == FOREVER else validate(given)
 
 
 def _at_least(least: float, shown: str, *, or_zero: bool = True) -> AfterValidator:
@@ -216,6 +306,20 @@ Cpus = Annotated[float, Field(ge=0, le=CPUS_MAX), _at_least(CPUS_MIN, f"{CPUS_MI
 Memory = Annotated[ByteSize, _at_least(MEMORY_MIN, "4MiB")]
 CheckTime = Annotated[Duration, _at_least(DURATION_MIN_S, "1ms")]
 Label = Annotated[str, validated_by(label_fault)]
+ScopedLabels = Annotated[dict[Annotated[str, validated_by(scoped_label_fault)], str], Short(short_forms.labels)]
+Variable = Annotated[str, validated_by(_variable_fault)]
+FileMode = Annotated[int, BeforeValidator(_octal), Field(ge=0, le=0o7777)]
+
+_MOUNT_TYPES_BY_FIELD = {
+    "Driver": ("volume",),
+    "Options": ("volume",),
+    "Labels": ("volume",),
+    "NoCopy": ("volume",),
+    "Subpath": ("volume", "image"),
+    "Propagation": ("bind",),
+    "Size": ("tmpfs",),
+    "Mode": ("tmpfs",),
+}
 
 
 class PortPart(Properties):
@@ -225,27 +329,56 @@ class PortPart(Properties):
     published: Annotated[int, Field(ge=0, le=65535)] = 0
     protocol: Literal["tcp", "udp", "sctp"] = "tcp"
     mode: Literal["ingress", "host"] = "ingress"
+    host_ip: Address = ""
 
     def spec(self) -> Port:
-        return Port(self.target, self.published, self.protocol, self.mode)
+        return Port(self.target, self.published, self.protocol, self.mode, self.host_ip)
 
 
 class MountPart(Properties):
     """An entry of `Mounts`."""
 
-    type: Literal["volume", "bind", "tmpfs"] | None = None
+    type: MountType | None = None
     target: Annotated[str, validated_by(_path_fault)]
     source: str = ""
     read_only: bool = False
+    driver: Word = ""
+    options: Options = Field(default_factory=dict)
+    labels: ScopedLabels = Field(default_factory=dict)
+    no_copy: bool = False
+    subpath: Annotated[str, validated_by(_subpath_fault)] = ""
+    propagation: Propagation | None = None
+    size: ByteSize = 0
+    mode: FileMode = 0
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         source = given.get("Source", "")
-        if isinstance(source, str):
-            yield from _source_faults(given.get("Type") or _mount_type(source), source)
+        if not isinstance(source, str):
+            return
+        type_ = given.get("Type") or _mount_type(source)
+        yield from _source_faults(type_, source)
+        for field, types in _MOUNT_TYPES_BY_FIELD.items():
+            if given.get(field) and type_ not in types:
+                yield Fault(f"is used only with Type {' or '.join(types)}; leave it out", field)
+        if given.get("Subpath") and not source:
+            yield Fault("needs a Source", "Subpath")
 
     def spec(self) -> Mount:
-        return Mount(self.type or _mount_type(self.source), self.target, self.source, self.read_only)
+        return Mount(
+            self.type or _mount_type(self.source),
+            self.target,
+            self.source,
+            self.read_only,
+            self.driver,
+            tuple(self.options.items()),
+            tuple(self.labels.items()),
+            self.no_copy,
+            self.subpath,
+            self.propagation,
+            self.size,
+            self.mode,
+        )
 
 
 def _mount_type(source: str) -> Literal["volume", "bind"]:
@@ -253,14 +386,41 @@ def _mount_type(source: str) -> Literal["volume", "bind"]:
 
 
 def _source_faults(type_: object, source: str) -> Iterator[Fault]:
-    if type_ == "bind" and not source.startswith("/"):
-        yield Fault("must be an absolute path on the node for Type bind", "Source")
+    if type_ in ("bind", "npipe") and not _is_absolute(source):
+        yield Fault(f"must be an absolute path on the node for Type {type_}", "Source")
+    if type_ == "image" and (message := image_fault(source)):
+        yield Fault(message, "Source")
+    if type_ == "cluster" and not source:
+        yield Fault("must be the name of a cluster volume, or group:NAME", "Source")
     if type_ == "tmpfs" and source:
         yield Fault("is not used with Type tmpfs; leave it out", "Source")
-    if type_ == "volume" and source and not _VOLUME.fullmatch(example(source)):
-        yield Fault(
-            "must be the name of a volume (letters, digits, - _ .); bind mounts need an absolute path", "Source"
-        )
+
+
+def _volume_name_faults(given: Mapping[str, object]) -> Iterator[Fault]:
+    """Only a Swarm can evaluate a name with a Go template."""
+    for index, mount in enumerate(objects(given, "Mounts")):
+        source = mount.get("Source")
+        if not source or not isinstance(source, str) or (given.get("GoTemplates") and "{{" in source):
+            continue
+        if (mount.get("Type") or _mount_type(source)) == "volume" and not _VOLUME.fullmatch(example(source)):
+            message = "must be the name of a volume (letters, digits, - _ .); bind mounts need an absolute path"
+            yield Fault(message, f"Mounts[{index}].Source")
+
+
+class NetworkPart(Properties):
+    """An entry of `Networks`."""
+
+    name: Annotated[str, validated_by(network_fault)]
+    aliases: tuple[Word, ...] = ()
+    options: Options = Field(default_factory=dict)
+
+    @classmethod
+    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
+        if given.get("Aliases") and given.get("Name") in ("bridge", "host", "none", "default"):
+            yield Fault("only user-defined networks have aliases; leave it out", "Aliases")
+
+    def spec(self) -> NetworkAttachment:
+        return NetworkAttachment(self.name, self.aliases, tuple(self.options.items()))
 
 
 class LimitsPart(Properties):
@@ -276,6 +436,7 @@ class ReservationsPart(Properties):
 
     cpus: Cpus = 0.0
     memory: Memory = 0
+    generic: dict[Word, Annotated[int, Field(ge=1, le=2**63 - 1)]] = Field(default_factory=dict)
 
 
 class ResourcesPart(Properties):
@@ -291,6 +452,7 @@ class ResourcesPart(Properties):
             limit_pids=self.limits.pids,
             reserve_nano_cpus=round(self.reservations.cpus * NANO),
             reserve_memory_bytes=self.reservations.memory,
+            reserve_generic=tuple(self.reservations.generic.items()),
         )
 
 
@@ -302,6 +464,7 @@ class HealthCheckPart(Properties):
     timeout: CheckTime = 0.0
     retries: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
     start_period: CheckTime = 0.0
+    start_interval: CheckTime = 0.0
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -310,12 +473,13 @@ class HealthCheckPart(Properties):
             yield Fault(message, "Test")
 
     def spec(self) -> HealthCheck:
-        return HealthCheck(self.test, self.interval, self.timeout, self.retries, self.start_period)
+        test = () if self.test == INHERIT else self.test
+        return HealthCheck(test, self.interval, self.timeout, self.retries, self.start_period, self.start_interval)
 
 
 def _test_fault(test: tuple[object, ...]) -> str:
     match test:
-        case ("NONE",) | ("CMD-SHELL", _) | ("CMD", _, *_):
+        case ("NONE" | "INHERIT",) | ("CMD-SHELL", _) | ("CMD", _, *_):
             return ""
         case ("NONE" | "CMD-SHELL" | "CMD", *_):
             return "takes one line after CMD-SHELL, a command after CMD, nothing after NONE"
@@ -330,7 +494,7 @@ class FilePart(Properties):
     target: str = ""
     uid: Annotated[str, validated_by(_id_fault)] = "0"
     gid: Annotated[str, validated_by(_id_fault)] = "0"
-    mode: Annotated[int, BeforeValidator(_octal), Field(ge=0, le=0o7777)] = FILE_MODE
+    mode: FileMode = FILE_MODE
 
     def spec(self) -> FileRef:
         return FileRef(self.source, self.target, self.uid, self.gid, self.mode)
@@ -339,17 +503,20 @@ class FilePart(Properties):
 class RestartPart(Properties):
     """`Restart`: whether and how often an exited container is replaced."""
 
-    policy: Literal["always", "never"] = "always"
+    policy: RestartPolicy = "always"
     max_attempts: Annotated[int, Field(ge=0, le=RESTARTS_MAX)] = 0
-    window: Annotated[Duration, _at_least(WINDOW_MIN_S, "1s", or_zero=False)] = RESTART_WINDOW_S
+    window: Annotated[Duration, _at_least(WINDOW_MIN_S, "1s", or_zero=False), WrapValidator(_or_forever)] = (
+        RESTART_WINDOW_S
+    )
+    delay: Duration | None = None
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        if given.get("Policy") == "never" and "Window" in given:
-            yield Fault("is not used with Policy never, which never resets the attempts; leave it out", "Window")
+        if (policy := _job_policy(given)) and "Window" in given:
+            yield Fault(f"is not used with Policy {policy}, which never resets the attempts; leave it out", "Window")
 
     def spec(self) -> Restart:
-        return Restart(self.max_attempts, self.window, self.policy)
+        return Restart(self.max_attempts, self.window, self.policy, self.delay)
 
 
 Files = tuple[Annotated[FilePart, Short(short_forms.file_ref)], ...]
@@ -361,17 +528,17 @@ class WorkloadDocument(Properties):
     kind: Literal["workload"] = "workload"
     name: Name
     image: Image
-    count: Annotated[int, Field(ge=0, le=COUNT_MAX)] | None = None
+    count: Count | None = None
     cluster: Name | None = None
     command: Words = ()
     args: Words = ()
-    env: Annotated[dict[Annotated[str, validated_by(_variable_fault)], str], Short(short_forms.env)] = Field({})
+    env: Annotated[dict[Variable, str], Short(short_forms.env)] = Field({})
     labels: Annotated[dict[Label, str], Short(short_forms.labels)] = Field({})
     ports: tuple[Annotated[PortPart, Short(short_forms.port)], ...] = ()
     mounts: tuple[Annotated[MountPart, Short(short_forms.mount)], ...] = ()
-    networks: tuple[Annotated[str, validated_by(_network_fault)], ...] = ()
+    networks: tuple[Annotated[NetworkPart, Short(short_forms.network)], ...] = ()
     constraints: tuple[Annotated[str, validated_by(constraint_fault)], ...] = ()
-    resources: ResourcesPart = ResourcesPart()
+    resources: ResourcesPart | None = None
     health_check: HealthCheckPart | None = None
     stop_grace: Duration | None = None
     mode: Literal["replicated", "global"] = "replicated"
@@ -383,20 +550,52 @@ class WorkloadDocument(Properties):
     privileged: bool = False
     devices: tuple[Annotated[DevicePart, Short(expand_device)], ...] = ()
     gpus: Annotated[GpusPart | None, Short(expand_gpus)] = None
+    service_labels: ScopedLabels = Field(default_factory=dict)
+    container_labels: ScopedLabels = Field(default_factory=dict)
+    unset_env: tuple[Variable, ...] = ()
+    go_templates: bool = False
+    hostname: Hostname = ""
+    working_dir: Annotated[str, validated_by(_directory_fault)] = ""
+    groups: tuple[Word, ...] = ()
+    init: bool | None = None
+    read_only: bool = False
+    tty: bool = False
+    stdin: bool = False
+    stop_signal: Signal = ""
+    capabilities: CapabilitiesPart | None = None
+    ulimits: Ulimits = Field(default_factory=dict)
+    sysctls: Options = Field(default_factory=dict)
+    oom_score_adj: Annotated[int, Field(ge=-1000, le=1000)] = 0
+    logging: Annotated[LoggingPart | None, Short(expand_logging)] = None
+    dns: Annotated[DnsPart | None, Short(expand_dns)] = None
+    extra_hosts: ExtraHosts = ()
+    isolation: Isolation = "default"
+    credential_spec: CredentialSpecPart | None = None
+    endpoint_mode: Literal["vip", "dnsrr"] = "vip"
+    spread: tuple[Annotated[str, validated_by(_spread_fault)], ...] = ()
+    max_per_node: Count = 0
+    rollback: RollbackPart | None = None
+    shm_size: ByteSize = 0
+    security_options: tuple[SecurityOption, ...] = ()
+    pid_mode: Literal["host"] | None = None
+    ipc_mode: Literal["host", "private", "shareable", "none"] | None = None
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
         yield from _count_faults(given)
         if given.get("Mode") == "global":
             yield from faults_of_global(given.get("Updating"))
-        if _is_job(given.get("Restart")):
-            yield from faults_of_jobs(given.get("Updating"))
+        if policy := _job_policy(given.get("Restart")):
+            yield from faults_of_jobs(given.get("Updating"), policy)
+        yield from _volume_name_faults(given)
+        yield from _unset_env_faults(given)
         yield from twice(given, "Ports", map(_published, objects(given, "Ports")))
         yield from twice(given, "Mounts", [item.get("Target") for item in objects(given, "Mounts")])
         yield from twice(
             given, "Devices", [item.get("Target") or item.get("Source") for item in objects(given, "Devices")]
         )
-        yield from twice(given, "Networks")
+        yield from twice(given, "Networks", [item.get("Name") for item in objects(given, "Networks")])
+        yield from twice(given, "Spread")
         yield from twice(given, "Constraints")
         for field in ("Secrets", "Configs"):
             yield from twice(given, field, [item.get("Target") or item.get("Source") for item in objects(given, field)])
@@ -414,9 +613,9 @@ class WorkloadDocument(Properties):
             labels=tuple(self.labels.items()),
             ports=tuple(part.spec() for part in self.ports),
             mounts=tuple(part.spec() for part in self.mounts),
-            networks=self.networks,
+            networks=tuple(part.name for part in self.networks),
             constraints=self.constraints,
-            resources=self.resources.spec(),
+            resources=self.resources.spec() if self.resources else Resources(),
             health_check=self.health_check.spec() if self.health_check else None,
             stop_grace_s=self.stop_grace,
             mode=self.mode,
@@ -428,11 +627,51 @@ class WorkloadDocument(Properties):
             privileged=self.privileged,
             devices=tuple(part.spec() for part in self.devices),
             gpus=self.gpus.spec() if self.gpus else None,
+            attachments=tuple(part.spec() for part in self.networks if part.aliases or part.options),
+            service_labels=tuple(self.service_labels.items()),
+            container_labels=tuple(self.container_labels.items()),
+            unset_env=self.unset_env,
+            go_templates=self.go_templates,
+            hostname=self.hostname,
+            working_dir=self.working_dir,
+            groups=self.groups,
+            init=self.init,
+            read_only=self.read_only,
+            tty=self.tty,
+            stdin=self.stdin,
+            stop_signal=self.stop_signal,
+            capabilities=self.capabilities.spec() if self.capabilities else Capabilities(),
+            ulimits=tuple((name, part.spec()) for name, part in self.ulimits.items()),
+            sysctls=tuple(self.sysctls.items()),
+            oom_score_adj=self.oom_score_adj,
+            logging=self.logging.spec() if self.logging else Logging(),
+            dns=self.dns.spec() if self.dns else Dns(),
+            extra_hosts=tuple(part.spec() for part in self.extra_hosts),
+            isolation=self.isolation,
+            credential_spec=self.credential_spec.spec() if self.credential_spec else CredentialSpec(),
+            endpoint_mode=self.endpoint_mode,
+            spread=self.spread,
+            max_per_node=self.max_per_node,
+            rollback=self.rollback.spec() if self.rollback else None,
+            shm_size=self.shm_size,
+            security_options=self.security_options,
+            pid_mode=self.pid_mode,
+            ipc_mode=self.ipc_mode,
         )
 
 
-def _is_job(restart: object) -> bool:
-    return restart == "never" or (isinstance(restart, Mapping) and restart.get("Policy") == "never")
+def _job_policy(restart: object) -> object:
+    """The restart policy if it makes the workload a job, otherwise None."""
+    policy = restart.get("Policy") if isinstance(restart, Mapping) else restart
+    return policy if policy in ("never", "until-success") else None
+
+
+def _unset_env_faults(given: Mapping[str, object]) -> Iterator[Fault]:
+    env, unset = given.get("Env"), given.get("UnsetEnv")
+    if isinstance(env, Mapping) and isinstance(unset, tuple):
+        for index, name in enumerate(unset):
+            if isinstance(name, str) and name in env:
+                yield Fault("is also set in Env; leave one out", f"UnsetEnv[{index}]")
 
 
 def _count_faults(given: Mapping[str, object]) -> Iterator[Fault]:
@@ -444,9 +683,9 @@ def _count_faults(given: Mapping[str, object]) -> Iterator[Fault]:
 
 
 def _published(port: Mapping[str, object]) -> str | None:
-    """The published port and its protocol, which must be unique."""
+    """The address, published port and protocol. Together they must be unique."""
     published = port.get("Published")
-    return f"{published}/{port.get('Protocol', 'tcp')}" if published else None
+    return f"{port.get('HostIP', '')}:{published}/{port.get('Protocol', 'tcp')}" if published else None
 
 
 def _resource_faults(resources: object) -> Iterator[Fault]:
