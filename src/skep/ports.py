@@ -19,6 +19,7 @@ from skep.model.engine import (
     JoinTokens,
     Network,
     Node,
+    PinnedImage,
     Service,
     SwarmLabels,
     Task,
@@ -124,10 +125,13 @@ class Engine(Protocol):
 
     async def remove_node(self, node: str, *, force: bool) -> None: ...
     async def services(self, filters: Mapping[str, Sequence[str]] | None = None) -> Sequence[Service]: ...
-    async def create_service(self, spec: JsonObject) -> str:
-        """The new service's ID. ConflictError when the name is taken."""
+    async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
+        """The new service's ID. ConflictError when the name is taken.
 
-    async def update_service(self, service: str, version: int, spec: JsonObject) -> None: ...
+        `login` is a value of X-Registry-Auth, or None for this host's login. In an update, "" keeps the stored one.
+        """
+
+    async def update_service(self, service: str, version: int, spec: JsonObject, login: str | None = None) -> None: ...
     async def remove_service(self, service: str) -> None: ...
     async def earlier_specs(self, service: str) -> Mapping[str, JsonObject]:
         """The service's previous spec, and a spec for each template of its tasks, keyed by `Service.template`."""
@@ -150,6 +154,9 @@ class Engine(Protocol):
     async def set_data_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None: ...
     async def remove_data(self, data: ClusterObject) -> None:
         """Succeeds if the config or secret is missing. ConflictError while a service uses it."""
+
+    async def pin_image(self, image: str, login: str | None = None) -> PinnedImage | None:
+        """The digest and platforms that the Docker CLI would deploy; None if no registry provides the image."""
 
     async def resolve_digest(self, image: str) -> str | None:
         """The registry's current `name@sha256:…`; None if no registry provides it."""

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from skep.model.engine import EngineEvent, EngineInfo, JoinTokens, Node, Service, SwarmLabels, Task
+from skep.model.engine import EngineEvent, EngineInfo, JoinTokens, Node, PinnedImage, Service, SwarmLabels, Task
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest
 from skep.model.json import JsonObject
@@ -144,10 +144,10 @@ class FakeEngine(LocalCalls):
         swarm = await self._read_swarm()
         return [service for service in swarm.services.listed() if _matches(filters, _service_facts(service))]
 
-    async def create_service(self, spec: JsonObject) -> str:
+    async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
         return await self._manage("create service", lambda swarm: swarm.services.create(spec))
 
-    async def update_service(self, service: str, version: int, spec: JsonObject) -> None:
+    async def update_service(self, service: str, version: int, spec: JsonObject, login: str | None = None) -> None:
         await self._manage("update service", lambda swarm: swarm.services.update(service, version, spec))
 
     async def remove_service(self, service: str) -> None:
@@ -202,6 +202,10 @@ class FakeEngine(LocalCalls):
 
     async def remove_data(self, data: ClusterObject) -> None:
         await self._manage(f"remove {data.kind}", lambda swarm: swarm.objects.remove(data.kind, data.id))
+
+    async def pin_image(self, image: str, login: str | None = None) -> PinnedImage | None:
+        reference = await self.resolve_digest(image)
+        return PinnedImage(reference, ("linux/amd64",)) if reference else None
 
     async def resolve_digest(self, image: str) -> str | None:
         await self._reach()

@@ -64,7 +64,7 @@ class Orchestrator:
 
     def create(self, spec: JsonObject) -> str:
         name = str(spec.get("Name", ""))
-        if not re.fullmatch(r"[a-zA-Z0-9]+(-+[a-zA-Z0-9]+)*", name):
+        if not re.fullmatch(r"[a-zA-Z0-9]+([-_]+[a-zA-Z0-9]+)*", name):
             raise SpecRefusedError(
                 "rpc error: code = InvalidArgument desc = name must be valid as a DNS name component"
             )

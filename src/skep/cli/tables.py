@@ -30,10 +30,13 @@ PROBLEM_STATES = (
 )
 """Condition type, the status that means trouble, and the resulting state. Worst first."""
 
+REASON_STATES = {"Paused": "Paused", "DeployedElsewhere": "TakenOver"}
+"""Reasons that have a state of their own."""
+
 WITHOUT_REASON = ("CrashLooping", "Waiting")
 """States whose reason adds nothing to the message."""
 
-FINAL = ("Refused", "Failed", "Paused")
+FINAL = ("Refused", "Failed", "Paused", "TakenOver")
 """States that last until a user acts (semantics.md W46, W54)."""
 
 
@@ -42,6 +45,7 @@ ADVICE = {
     "running. skep continues when they respond. A Swarm needs a majority of its managers: if they are permanently "
     "lost, use `skep recover CLUSTER`.",
     "Conflict": "Remove the other object, rename this one, or take the other over with `skep apply --adopt`.",
+    "TakenOver": "Take it back with `skep stack deploy`, or stop managing it with `skep stack free`.",
     "Restricted": "Find out why so many members are unhealthy. skep resumes replacing them when fewer are.",
     "Refused": "Fix the problem named above and apply the spec again.",
     "Paused": "Continue with `skep {kind} resume {name}`, or undo with `skep {kind} rollback {name}`.",
@@ -80,10 +84,10 @@ def state_of(view: View) -> State:
     for kind, status, word in PROBLEM_STATES:
         condition = found.get(kind)
         if condition is not None and condition["status"] is status:
-            if condition["reason"] == "Paused":
-                if not view["paused"]:
-                    continue  # resumed, but not reconciled yet
-                return State("Paused", plain(condition["message"]))
+            if condition["reason"] == "Paused" and not view["paused"]:
+                continue  # resumed, but not reconciled yet
+            if condition["reason"] in REASON_STATES:
+                return State(REASON_STATES[condition["reason"]], plain(condition["message"]))
             if condition["reason"] == "RevisionFailed":  # avoids "Failed: RevisionFailed: this release failed"
                 return State(word, f"{_words('', condition['message'])} [RevisionFailed]")
             reason = "" if word in {*WITHOUT_REASON, condition["reason"]} else condition["reason"]

@@ -41,6 +41,7 @@ from skep.controller.replica_views import Now
 from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
 from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
+from skep.controller.stack_services import ClientLogins, StackServices
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
@@ -153,6 +154,7 @@ class ControlPlane:
             self._effects,
         )
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
+        self.client_logins = ClientLogins()
         self._owner_probes = OwnerProbes(world.clock, options.controller, self._managed_uids)
         self._reconcilers: dict[Kind, Reconciler] = {}
         self._records: RecordRepository | None = None
@@ -265,6 +267,9 @@ class ControlPlane:
         world, options = self._world, self._options
         name, limits = options.controller, options.limits
         groups = GroupReadiness(self._topology, self.standing, world.clock, self._is_draining)
+        stack_services = StackServices(
+            world.clusters, world.secrets, world.clock, world.rng, world.mark_of_login, self.client_logins
+        )
         services = ServiceBackend(
             self._topology,
             world.clusters,
@@ -274,6 +279,7 @@ class ControlPlane:
             name,
             limits,
             groups,
+            stack_services.prepare,
             world.mark_of_login,
             self._owner_probes,
             self._logs.keep_canary,

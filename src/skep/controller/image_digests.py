@@ -57,7 +57,7 @@ async def pin_on_swarm(document: SpecDocument, record: Record, image: str, manag
     held = await manager.image(image)
     is_brought = held is not None and not held.digests
     try:
-        async with asyncio.timeout(HELD_PATIENCE_S if is_brought else None):
+        async with asyncio.timeout(registry_timeout_s(held)):
             told = await manager.resolve_digest(image)
     except TimeoutError:
         told = None
@@ -67,6 +67,11 @@ async def pin_on_swarm(document: SpecDocument, record: Record, image: str, manag
     # Do not wait again for a registry that did not respond.
     platforms = await _platforms(manager, done.image) if told or is_brought else ()
     return replace(done, platforms=platforms)
+
+
+def registry_timeout_s(held: Image | None) -> float | None:
+    """The time to wait for a registry, given the manager's own copy of the image."""
+    return HELD_PATIENCE_S if held is not None and not held.digests else None
 
 
 async def _platforms(manager: Engine, image: str) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from skep.controller.container_inventory import Found
 from skep.controller.containers import ContainerActuator
 from skep.controller.reconciler import LastReconcile
-from skep.controller.service_status import ENDED, FAILED, STOPPED, error_of
+from skep.controller.service_status import ENDED, FAILED, STOPPED, error_of, has_restart_limit
 from skep.controller.services import ServiceActuator, Workload
 from skep.model.engine import EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
@@ -271,7 +271,7 @@ class _TaskRows:
     def _was_stopped(self, task: Task) -> bool:
         """Whether the Swarm stopped the task without replacing it, in a job or under a restart limit (W38)."""
         spec, node = self.workload.spec, self.nodes.get(task.node_id)
-        counts = spec.restart.once or (spec.restart.attempts_max and (node is None or may_run(spec, node)))
+        counts = spec.restart.once or (has_restart_limit(spec) and (node is None or may_run(spec, node)))
         return bool(counts) and task.state in ENDED - EXITED_STATES
 
     def _row(self, task: Task, others: Sequence[Task]) -> MemberView:
@@ -309,15 +309,19 @@ class _TaskRows:
         """Return the Swarm's next step for the task, and its wall-clock time or 0."""
         if self.view.removed:
             return "removed", 0.0
+        restart = self.workload.spec.restart
         if task.desired_state == "ready":
             since_s = max((t.since_s for t in ended), default=0.0)
-            due_s = since_s + RESTART_DELAY_S
+            due_s = since_s + (RESTART_DELAY_S if restart.delay_s is None else restart.delay_s)
             return "started by the Swarm", due_s if since_s and due_s > self.now.wall_s else 0.0
-        restart = self.workload.spec.restart
-        if self._was_stopped(task) and not restart.once and self.workload.spec.mode != "global":
+        if (
+            self._was_stopped(task)
+            and restart.policy in ("always", "on-failure")
+            and self.workload.spec.mode != "global"
+        ):
             return "replaced together with all other replicas", 0.0
-        if task.state in FAILED or self._was_stopped(task) or (task.state == "complete" and not restart.once):
-            return (NOT_REPLACED if restart.once or restart.attempts_max else "replaced by the Swarm"), 0.0
+        if task.state in FAILED or self._was_stopped(task) or (task.state == "complete" and not restart.may_complete):
+            return (NOT_REPLACED if has_restart_limit(self.workload.spec) else "replaced by the Swarm"), 0.0
         if task.state == "pending" and task.error:
             return "placed when a node fits", 0.0
         steps = _NEXT if self.workload.spec.health_check else _NEXT_WITHOUT_CHECK

@@ -1,5 +1,6 @@
 """Derives the status of a Swarm service from its tasks: replica counts, job results and errors."""
 
+import math
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -7,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.plan import NoteKind
-from skep.model.spec import WorkloadSpec
+from skep.model.spec import Restart, WorkloadSpec
 from skep.planner.constraints import is_open, may_run
 from skep.planner.restarts import CRASH_LOOP_ENDS
 from skep.planner.service_spec import has_health_check
@@ -123,7 +124,9 @@ def needs_nodes(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> 
     """Whether the service's status depends on the node list."""
     if service.update_state in UNDONE or any(map(_is_stopping, tasks)):
         return True
-    if spec.mode == "global" and (not tasks or spec.restart.attempts_max):
+    if spec.mode == "global" and (
+        not tasks or spec.restart.attempts_max or (spec.restart.may_complete and not spec.restart.once)
+    ):
         return True
     return spec.restart.once and any(map(_is_stopped, tasks))
 
@@ -133,28 +136,33 @@ def counted(
 ) -> TaskCounts:
     """Count a service's tasks, including exited ones. `nodes` is needed only if `needs_nodes` says so."""
     tasks = _of_this_run(service, tasks, nodes) if spec.mode == "global" and spec.restart.once else tasks
+    if service.job_iteration is not None and spec.mode == "replicated":
+        tasks = [replace(t, slot=t.slot + 1) for t in tasks]  # The slots of a replicated job start at 0.
     last = _last(tasks)
     live = {place_of(t) for t in tasks if t.desired_state in LIVE}
     over = [t for place, t in last.items() if place not in live and t.desired_state == "shutdown"]
-    given_up = _given_up(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
-    stranded = spec.mode != "global" and any(t.state not in EXITED_STATES for t in given_up)
-    running, wanted = sum(t.runs for t in tasks), _wanted(spec, tasks, nodes, len(given_up))
+    completed, given_up = _not_replaced(spec, [t for t in over if _is_current(service, t)], len(live), nodes)
+    was_stopped = any(t.state not in EXITED_STATES for t in given_up)
+    stranded = was_stopped and spec.mode != "global" and spec.restart.policy != "none"
+    running, wanted = sum(t.runs for t in tasks), _wanted(spec, tasks, nodes, completed + len(given_up))
     has_older = any(t.runs and _is_outdated(service, t, last[place_of(t)]) for t in tasks)
     is_left = any(
         place_of(t) not in live or not _starts_first(service) for t in running_on(tasks, nodes) if _is_stopping(t)
     )
     ended = _job_results(service, last.values(), nodes) if spec.restart.once else Counter()
     trouble = _trouble(spec, service, tasks, wall_s)
+    if not trouble.text and (ended["shutdown"] or (was_stopped and spec.restart.policy == "none")):
+        trouble = Trouble(None, STOPPED)
     return TaskCounts(
         running=running,
         wanted=wanted,
         updated=sum(t.runs and _is_updated(service, t) for t in tasks),
-        completed=min(ended["complete"], wanted),
+        completed=min(ended["complete"] + completed, wanted),
         failed=ended.total() - ended["complete"] if spec.restart.once else 0 if stranded else len(given_up),
         is_through=ended["complete"] >= wanted
         if spec.restart.once
-        else running == wanted and not (has_older or is_left),
-        trouble=trouble if trouble.text or not ended["shutdown"] else Trouble(None, STOPPED),
+        else running + completed == wanted and not (has_older or is_left),
+        trouble=trouble,
         stranded=stranded,
         doubled=_is_doubled(t for t in tasks if t.runs and _is_current(service, t)),
     )
@@ -228,17 +236,43 @@ def _wanted(spec: WorkloadSpec, tasks: Sequence[Task], nodes: Sequence[Node], gi
     return spec.count
 
 
-def _given_up(spec: WorkloadSpec, over: Sequence[Task], live: int, nodes: Sequence[Node]) -> Sequence[Task]:
-    """The tasks in `over` that used up their restart attempts. Swarm counts rescheduling as an attempt (W38).
+def _not_replaced(
+    spec: WorkloadSpec, over: Sequence[Task], live: int, nodes: Sequence[Node]
+) -> tuple[int, Sequence[Task]]:
+    """The number of tasks in `over` that completed, and the tasks that used up their restart attempts (W38).
 
-    Tasks left by scaling down, or on nodes that are no longer eligible, do not count.
+    Swarm counts rescheduling as an attempt. Tasks left by scaling down, or on ineligible nodes, do not count.
     """
-    if spec.restart.once or not spec.restart.attempts_max:
-        return ()
+    if spec.restart.once:
+        return 0, ()
     if spec.mode == "global":
         fit = {n.id for n in nodes if may_run(spec, n)}
-        return [t for t in over if t.node_id in fit]
-    return over[: max(0, spec.count - live)]
+        over = [t for t in over if t.node_id in fit]
+    missing = len(over) if spec.mode == "global" else max(0, spec.count - live)
+    failed = [t for t in over if t.state != "complete" or not spec.restart.may_complete]
+    completed = min(len(over) - len(failed), missing)
+    return completed, failed[: missing - completed] if has_restart_limit(spec) else ()
+
+
+def has_restart_limit(spec: WorkloadSpec) -> bool:
+    """Whether Swarm may leave a failed replica stopped."""
+    return bool(spec.restart.attempts_max) or spec.restart.policy in ("none", "never")
+
+
+def has_completed(tasks: Sequence[Task]) -> bool:
+    """Whether the newest task of some replica exited with code 0."""
+    return any(task.state == "complete" for task in _last(tasks).values())
+
+
+def current_run(service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+    """In a job mode, only the tasks of the latest run, with the desired states that other services use."""
+    return [
+        replace(t, desired_state="shutdown" if t.state == "complete" else "running")
+        if t.desired_state == "complete"
+        else t
+        for t in tasks
+        if t.job_iteration == service.job_iteration
+    ]
 
 
 def _last(tasks: Sequence[Task]) -> Last:
@@ -287,7 +321,8 @@ def _trouble(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], wall_s
         is_past = service.update_state == "updating" and task.state in ENDED and task.since_s < service.update_began_s
         if task.template in ("", newest) and not is_past:
             told.setdefault(place_of(task), []).append(_with_reason(spec, task))
-    return trouble_of(told, wall_s, spec.restart.window_s)
+    window_s = spec.restart.window_s
+    return trouble_of(told, wall_s, Restart().window_s if math.isinf(window_s) else window_s)
 
 
 def _template_of_release(service: Service, tasks: Sequence[Task]) -> str:
@@ -300,14 +335,14 @@ def _template_of_release(service: Service, tasks: Sequence[Task]) -> str:
 
 
 def _with_reason(spec: WorkloadSpec, task: Task) -> Task:
-    """Treat exit code 0 as a failure, except in a job."""
-    is_failure = task.state == "complete" and not spec.restart.once
+    """Treat exit code 0 as a failure if replicas should always run."""
+    is_failure = task.state == "complete" and not spec.restart.may_complete
     return replace(task, state="failed", error=error_of(spec, task)) if is_failure else task
 
 
 def error_of(spec: WorkloadSpec, task: Task) -> str:
     """The task's error. Swarm reports none for exit code 0, even after a failed health check, so skep adds one."""
-    if task.error or task.state != "complete" or spec.restart.once:
+    if task.error or task.state != "complete" or spec.restart.may_complete:
         return task.error
     return EXITED_UNHEALTHY if _may_be_unhealthy(spec, task) else EXITED
 

@@ -94,12 +94,12 @@ async def no_logins(image: str) -> str:
     return ""
 
 
-def is_renewed(service: Service, tasks: Sequence[Task], login: str, *, asked: bool) -> bool:
+def is_renewed(service: Service, tasks: Sequence[Task], login: str, *, asked: bool, label: str = LOGIN_LABEL) -> bool:
     """Whether to send a newer login now. It is never sent during an update.
 
     It waits until it restarts no task, unless it is `asked` for by a new generation or a failed pull.
     """
-    is_known = not login or service.labels.get(LOGIN_LABEL) == login
+    is_known = not login or service.labels.get(label) == login
     if is_known or service.update_state in ("updating", "rollback_started"):
         return False
     made = (service.template, service.placement)
@@ -198,6 +198,21 @@ MOVES_POLL_S = 2.0
 """Poll interval while a service waits for machines, secrets, configs or networks."""
 
 
+@dataclass(frozen=True, slots=True)
+class Prepared:
+    """A workload that is ready to be observed. `missing` names absent secrets, configs and networks."""
+
+    record: Record
+    desired: Desired
+    actuator: "ServiceActuator"
+    missing: str
+    refusal: str = ""
+
+
+Prepare = Callable[[SpecDocument, Record, Workload, Desired], Awaitable[Prepared]]
+"""Pins the image, renders the service and chooses the actuator. Services of stacks have their own implementation."""
+
+
 class ServiceBackend:
     """Resolves workload specs into the desired state of Swarm services."""
 
@@ -211,6 +226,7 @@ class ServiceBackend:
         controller: str,
         limits: Limits,
         surroundings: Readiness,
+        prepare_stack_service: Prepare,
         mark_of_login: MarkOfLogin = no_logins,
         owner_probes: OwnerProbes | None = None,
         keep_log: service_canary.KeepLog | None = None,
@@ -219,6 +235,7 @@ class ServiceBackend:
         self._surroundings, self._mark_of_login, self._owner_probes = surroundings, mark_of_login, owner_probes
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
+        self._prepare_stack_service = prepare_stack_service
         self._timers = Timers()
         self._keep_log = keep_log
 
@@ -237,51 +254,60 @@ class ServiceBackend:
         if not isinstance(spec, WorkloadSpec):
             raise BugError(f"{document.key} holds no workload")
         spec = pause_on_failure(spec) if is_automatic(document) else spec
-        places = self._topology.places(world)
         engine, hold, formed = await self._reach(cluster)
-        names, missing = await self._names(spec, engine)
         owner_probes = None if document.removed else self._owner_probes
-        owner = Owner(self._controller, document.uid, frozenset(document.lives), document.generation, owner_probes)
-        is_taken = document.adopt and not record.settled
-        if engine is not None and (is_taken or is_due(asked, record, spec.image)):
-            record = await _with_live_image(asked, record, spec, owner, engine)
-        record = await pin_on_swarm(asked, record, spec.image, engine)
-        image = record.image or spec.image
-        formats = () if missing else FORMATS
-        rendered = {f: service_spec.render(spec, image, self._controller, names, f) for f in formats}
-        gone = engine is None and not static and self._is_gone(cluster, places)
-        login = await self._login(image) if engine else ""
         workload = Workload(
             spec,
             cluster,
-            owner,
+            Owner(self._controller, document.uid, frozenset(document.lives), document.generation, owner_probes),
             engine,
-            rendered,
-            document.adopt,
-            gone,
-            formed or static,
-            login=login,
+            rendered={},
+            adopt=document.adopt,
+            gone=engine is None and not static and self._is_gone(cluster, self._topology.places(world)),
+            formed=formed or static,
             is_asked_anew=document.generation > record.observed_generation,
-            drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
-            platforms=record.platforms,
             accepted_s=document.history[0].when_s if document.history else 0.0,
         )
-        workload = replace(workload, last_complete=await self._last_complete(document, record, workload))
-        refusal = "" if document.removed else swarm_refusal(spec) or (missing if engine is not None else "")
+        prepare = self._prepare_stack_service if spec.stack else self._prepare
+        prepared = await prepare(asked, record, workload, self._desired(document, spec))
+        record, actuator, missing = prepared.record, prepared.actuator, prepared.missing
+        refusal = "" if document.removed else prepared.refusal or (missing if engine is not None else "")
         # An unknown cluster is an error only before the service has been created.
         is_known = document.removed or bool(record.made_in) or (engine is not None and bool(cluster))
         nowhere = "" if is_known else unplaced(cluster, self._topology.names(world))
-        hold = refusal or nowhere or hold or missing
+        hold = prepared.desired.hold or refusal or nowhere or hold or missing
         if not hold and 0 <= self._clock.wall_s() - workload.accepted_s < NODES_WAIT_S:
             hold = await self._surroundings.pending_image(cluster, spec.image, world)
             hold = hold or await self._awaited_nodes(document, record, engine, cluster, world)
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
-        desired = self._desired(document, spec, self._fingerprint(rendered, refusal), refusal, hold or moves)
+        desired = replace(prepared.desired, hold="" if document.removed else hold or moves, refused=bool(refusal))
         desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
-        actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers, self._keep_log)
         poll_s = MOVES_POLL_S if moves or missing else None
         refusal = refusal or nowhere
         return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
+
+    async def _prepare(self, asked: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
+        """Implements Prepare for a workload that belongs to no stack."""
+        document, spec, engine = as_begun(asked), workload.spec, workload.engine
+        names, missing = await _names_of(spec, engine)
+        is_taken = document.adopt and not record.settled
+        if engine is not None and (is_taken or is_due(asked, record, spec.image)):
+            record = await _with_live_image(asked, record, spec, workload.owner, engine)
+        record = await pin_on_swarm(asked, record, spec.image, engine)
+        image = record.image or spec.image
+        formats = () if missing else FORMATS
+        workload = replace(
+            workload,
+            rendered={f: service_spec.render(spec, image, self._controller, names, f) for f in formats},
+            login=await self._login(image) if engine else "",
+            drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
+            platforms=record.platforms,
+        )
+        workload = replace(workload, last_complete=await self._last_complete(document, record, workload))
+        refusal = "" if document.removed else swarm_refusal(spec)
+        desired = replace(desired, fingerprint=self._fingerprint(workload.rendered, refusal))
+        actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers, self._keep_log)
+        return Prepared(record, desired, actuator, missing, refusal)
 
     async def _last_complete(self, document: SpecDocument, record: Record, workload: Workload) -> Workload | None:
         """The last fully rolled-out revision, while a release with another template or Mode is unfinished."""
@@ -289,9 +315,9 @@ class ServiceBackend:
             return None
         text = settled_spec(document, record) if workload.rendered else None
         spec = spec_of(text) if text else None
-        if not isinstance(spec, WorkloadSpec) or spec.image != record.settled_image_spec:
+        if not isinstance(spec, WorkloadSpec) or spec.stack or spec.image != record.settled_image_spec:
             return None
-        names, missing = await self._names(spec, workload.engine)
+        names, missing = await _names_of(spec, workload.engine)
         if missing:
             return None
         rendered = {f: service_spec.render(spec, settled_image(record), self._controller, names, f) for f in FORMATS}
@@ -300,21 +326,17 @@ class ServiceBackend:
             return None
         return replace(workload, spec=spec, rendered=rendered, drops_grace=False, platforms=record.settled_platforms)
 
-    def _desired(
-        self, document: SpecDocument, spec: WorkloadSpec, fingerprint: str, refusal: str, hold: str
-    ) -> Desired:
+    def _desired(self, document: SpecDocument, spec: WorkloadSpec) -> Desired:
         return Desired(
             key=document.key,
             generation=document.generation,
             size=0 if document.removed else 1,
             slots=(SLOT,),
-            fingerprint=fingerprint,
+            fingerprint="",
             in_place=True,
             once=spec.restart.once,
             lasting_s=0.0 if spec.restart.once else lasting_s(spec.updating.min_ready_s),
             removed=document.removed,
-            hold="" if document.removed else hold,
-            refused=bool(refusal),
             limits=self._limits_of(document, spec),
         )
 
@@ -370,23 +392,6 @@ class ServiceBackend:
         ready = sum(node.state == "ready" for node in await engine.nodes())
         return f"{ready} of {expected} nodes are ready" if ready < expected else ""
 
-    async def _names(self, spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:
-        """The IDs of the spec's secrets, configs and networks, and a message that lists the missing ones."""
-        if engine is None:
-            return NO_NAMES, ("the cluster is unreachable" if spec.secrets or spec.configs or spec.networks else "")
-        secrets = await _ids({r.source for r in spec.secrets}, engine.secret_ids)
-        configs = await _ids({r.source for r in spec.configs}, engine.config_ids)
-        named = await _ids(set(spec.networks), engine.network_ids)
-        networks = {**{id: id for id in named.values()}, **named}
-        wanted = [
-            *(("secret", r.source, secrets) for r in spec.secrets),
-            *(("config", r.source, configs) for r in spec.configs),
-            *(("network", n, networks) for n in spec.networks),
-        ]
-        missing = [f"{kind} {name}" for kind, name, ids in wanted if name not in ids]
-        text = f"the cluster has no {', no '.join(missing)}; create it there, or change the spec" if missing else ""
-        return Names(secrets, configs, networks), text
-
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         """Drop the timers of a deleted or freed workload."""
         self._timers.forget(document.key)
@@ -439,7 +444,7 @@ class ServiceActuator:
         found = await self._find(engine, workload)
         if found is not None:
             state = "updating" if is_halted(found) else found.update_state  # a halted move is not a failed release
-            found = replace(found, spec=returned(found.spec, await _drained(engine, found)), update_state=state)
+            found = replace(found, spec=returned(found.spec, await drained_nodes(engine, found)), update_state=state)
         tasks = await engine.tasks({"service": [found.id]}) if found else ()
         needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
         nodes = await engine.nodes() if needs_nodes else ()
@@ -489,7 +494,7 @@ class ServiceActuator:
         last = self._workload.last_complete
         return last is not None and (
             service_spec.modes_differ(found.spec, last.rendered[FORMAT])
-            or any(path.startswith("TaskTemplate") for path in last.changed(_without_drains(found), ""))
+            or any(path.startswith("TaskTemplate") for path in last.changed(without_drains(found), ""))
         )
 
     def _unmonitored(self, found: Service, tasks: Sequence[Task]) -> Sequence[Task]:
@@ -505,7 +510,7 @@ class ServiceActuator:
         """The spec to restore. Swarm's own copy comes first: it matches the old replicas exactly, so none restarts."""
         known, last = await engine.earlier_specs(found.id), self._workload.last_complete
         if last is not None and self._is_incomplete(found):
-            own = _without_drains(found)
+            own = without_drains(found)
             spec = _merged_with_live(own.spec, last.spec_for(own, ""), is_forced=False)
             if service_spec.modes_differ(found.spec, spec) or found.labels.get(SERVED_LABEL) not in known:
                 return spec
@@ -572,16 +577,16 @@ class ServiceActuator:
         spec = service_spec.labelled(workload.rendered[FORMAT], workload.owner.uid, entry.fingerprint)
         await self._create(with_login(_with_platforms({}, spec, workload.platforms), workload.login), advance)
 
-    async def _create(self, spec: JsonObject, advance: Advance) -> None:
+    async def _create(self, spec: JsonObject, advance: Advance, login: str | None = None) -> None:
         workload, engine = self._ready()
         await advance(Phase.PROVISION)
         if service_spec.writes_to_data(workload.spec):
             await until_stopped(engine, workload.spec.name, self._clock)
         try:
-            await engine.create_service(spec)
+            await engine.create_service(spec, login)
         except ConflictError as error:
             if await self._find(engine, workload) is None:
-                named = await _named(engine, workload.spec.name)
+                named = await service_named(engine, workload.spec.name)
                 raise RejectedError(self._conflict(named) if named else str(error)) from None
 
     def _conflict(self, service: Service) -> str:
@@ -618,7 +623,7 @@ class ServiceActuator:
         workload = self._workload
         if not workload.rendered or not any(t.runs for t in tasks):
             return False
-        changed = workload.changed(_without_drains(found), desired.fingerprint)
+        changed = workload.changed(without_drains(found), desired.fingerprint)
         recreates = service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
         return service_spec.needs_canary(workload.spec, changed, recreates=recreates)
 
@@ -637,7 +642,7 @@ class ServiceActuator:
         tasks = await engine.tasks({"service": [found.id]})
         if not self._needs_canary(desired, found, tasks):
             return True
-        spec = workload.spec_for(_without_drains(found), desired.fingerprint)
+        spec = workload.spec_for(without_drains(found), desired.fingerprint)
         recreates = service_spec.modes_differ(found.spec, spec)
         if not (error := await self._canary_error(desired, spec, recreates)):
             return True
@@ -681,7 +686,7 @@ class ServiceActuator:
         """Remove the canary of a workload that is held, deleted or freed. It may be newer than the last observation."""
         workload = self._workload
         if workload.engine is not None and (self._canary or self._expects_canary):
-            canary = await _named(workload.engine, service_spec.canary_name(workload.spec.name))
+            canary = await service_named(workload.engine, service_spec.canary_name(workload.spec.name))
             if canary is not None and workload.owner.owns(canary):
                 await workload.engine.remove_service(canary.id)
 
@@ -723,22 +728,25 @@ class ServiceActuator:
             found = await self._find(engine, workload)
             if found is None:
                 return
-            await self._remove_canary(engine)
-            drained, own = await _drained(engine, found), _without_drains(found)
-            spec, changed = workload.spec_for(own, fingerprint), workload.changed(own, fingerprint)
-            is_same = not any(path.startswith("TaskTemplate") for path in changed)
-            tasks = await engine.tasks({"service": [found.id]})
-            is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
-            merged = _merged_with_live(own.spec, spec, is_forced, self._served(found, tasks))
-            sent = leaving(merged, drained, halt=halts_on_failure(found.spec))
-            await advance(Phase.BEGUN)
             try:
-                await self._send(found, sent, advance)
+                await self._apply_to(found, fingerprint, advance, is_retry)
             except ConflictError:
                 await self._clock.sleep(0.05 + 0.1 * self._rng.random())
                 continue
             return
         raise UnavailableError(f"service {workload.spec.name} changed {TRIES} times while it was being updated")
+
+    async def _apply_to(self, found: Service, fingerprint: str, advance: Advance, is_retry: bool) -> None:
+        workload, engine = self._ready()
+        await self._remove_canary(engine)
+        drained, own = await drained_nodes(engine, found), without_drains(found)
+        spec, changed = workload.spec_for(own, fingerprint), workload.changed(own, fingerprint)
+        is_same = not any(path.startswith("TaskTemplate") for path in changed)
+        tasks = await engine.tasks({"service": [found.id]})
+        is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
+        merged = _merged_with_live(own.spec, spec, is_forced, self._served(found, tasks))
+        await advance(Phase.BEGUN)
+        await self._send(found, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance)
 
     async def _send(self, found: Service, spec: JsonObject, advance: Advance) -> None:
         """Update the service, or recreate it if its Mode changes."""
@@ -783,7 +791,7 @@ def is_reached(actuator: Actuator) -> bool:
     return isinstance(actuator, ServiceActuator) and actuator.workload.engine is not None
 
 
-async def _named(engine: Engine, name: str) -> Service | None:
+async def service_named(engine: Engine, name: str) -> Service | None:
     """The service with this name, regardless of its owner."""
     return next((s for s in await engine.services({"name": [name]}) if s.name == name), None)
 
@@ -792,7 +800,7 @@ async def _with_live_image(
     document: SpecDocument, record: Record, spec: WorkloadSpec, owner: Owner, manager: Engine
 ) -> Record:
     """Pin the record to the image of an inherited or adopted service, if that image came from the spec's tag."""
-    left = await _named(manager, spec.name)
+    left = await service_named(manager, spec.name)
     if left is None or owner.owns(left) or not (document.adopt or await owner.inherits(left, manager)):
         return record
     live, held = service_spec.image_of(left.spec), await manager.image(spec.image)
@@ -817,7 +825,7 @@ async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
     Tasks of a new service with the same name are ignored.
     """
     while True:
-        named = await _named(engine, name)
+        named = await service_named(engine, name)
         tasks = await engine.tasks({"name": [f"{name}."]})
         left = [t for t in tasks if named is None or t.service_id != named.id]
         if not service_status.running_on(left, await engine.nodes()):
@@ -825,7 +833,7 @@ async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
         await clock.sleep(STOPPING_POLL_S)
 
 
-async def _drained(engine: Engine, service: Service) -> frozenset[str]:
+async def drained_nodes(engine: Engine, service: Service) -> frozenset[str]:
     """The nodes that the service avoids for a drain in progress. Constraints left by other drains are drift."""
     nodes = nodes_left(service.spec)
     return (
@@ -835,12 +843,32 @@ async def _drained(engine: Engine, service: Service) -> frozenset[str]:
     )
 
 
-def _without_drains(service: Service) -> Service:
+def without_drains(service: Service) -> Service:
     """The service without the temporary constraints that move its replicas off a node."""
     return replace(service, spec=returned(service.spec, nodes_left(service.spec)))
 
 
-async def _ids(wanted: set[str], ask: Callable[[], Awaitable[Mapping[str, str]]]) -> Mapping[str, str]:
+async def _names_of(spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:
+    secrets, configs = ([ref.source for ref in refs] for refs in (spec.secrets, spec.configs))
+    return await look_up_names(engine, secrets, configs, spec.networks)
+
+
+async def look_up_names(
+    engine: Engine | None, secrets: Sequence[str], configs: Sequence[str], networks: Sequence[str]
+) -> tuple[Names, str]:
+    """The IDs of secrets, configs and networks, and a message that lists the missing ones."""
+    if engine is None:
+        return NO_NAMES, ("the cluster is unreachable" if secrets or configs or networks else "")
+    secret_ids, config_ids = await _ids(secrets, engine.secret_ids), await _ids(configs, engine.config_ids)
+    named = await _ids(networks, engine.network_ids)
+    network_ids = {**{id: id for id in named.values()}, **named}
+    wanted = (("secret", secrets, secret_ids), ("config", configs, config_ids), ("network", networks, network_ids))
+    missing = [f"{kind} {name}" for kind, names, ids in wanted for name in names if name not in ids]
+    text = f"the cluster has no {', no '.join(missing)}; create it there, or change the spec" if missing else ""
+    return Names(secret_ids, config_ids, network_ids), text
+
+
+async def _ids(wanted: Sequence[str], ask: Callable[[], Awaitable[Mapping[str, str]]]) -> Mapping[str, str]:
     return await ask() if wanted else {}
 
 

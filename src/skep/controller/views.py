@@ -125,7 +125,7 @@ def _counting_tasks(view: KeyView, seen: LastReconcile) -> KeyView:
     running = sum(m.running for m in members)
     desired = 0 if view.removed else sum(m.wanted for m in members) or view.desired
     completed = sum(m.completed for m in members)
-    ready = completed if seen.desired.once else running
+    ready = completed if seen.desired.once else running + completed
     # Old tasks that need no replacement can be recognised only after the Swarm's update has finished.
     newest = (m for m in members if follows_newest(seen.desired, m))
     updated = sum(m.running if m.healthy else min(m.updated, m.running) for m in newest)

@@ -19,6 +19,7 @@ from skep.model.engine import (
     JoinTokens,
     Network,
     Node,
+    PinnedImage,
     Service,
     SwarmLabels,
     Task,
@@ -270,6 +271,12 @@ def read_platforms(answer: ManifestAnswer) -> tuple[str, ...]:
     """Platforms such as `linux/amd64`. Skips entries without one, such as build attestations."""
     found = (platform(one.os, one.architecture) for one in answer.platforms or [])
     return tuple(dict.fromkeys(filter(None, found)))
+
+
+def read_pinned(image: str, answer: ManifestAnswer) -> PinnedImage:
+    """Like the Docker CLI, keeps every entry and omits the architecture `arm`, which nodes report by other names."""
+    platforms = (f"{p.os}/{'' if p.architecture.lower() == 'arm' else p.architecture}" for p in answer.platforms or [])
+    return PinnedImage(image if "@" in image else f"{image}@{answer.descriptor.digest}", tuple(platforms))
 
 
 def read_image(answer: ImageDetails) -> Image:
@@ -682,6 +689,10 @@ class _UpdateStatus(Struct, rename="pascal"):
     message: str = ""
 
 
+class _JobStatus(Struct, rename="pascal"):
+    job_iteration: _Version = _NO_VERSION
+
+
 class ServiceAnswer(Struct, rename="pascal"):
     """An item of GET /services; the spec is kept whole."""
 
@@ -690,6 +701,7 @@ class ServiceAnswer(Struct, rename="pascal"):
     version: _Version = _NO_VERSION
     created_at: str = ""
     update_status: _UpdateStatus | None = None
+    job_status: _JobStatus | None = None
     previous_spec: dict[str, Any] | None = None
 
 
@@ -708,6 +720,7 @@ def read_service(answer: ServiceAnswer) -> Service:
         update_began_s=unix_s(update.started_at) if update.started_at else 0.0,
         template=_hash_of(answer.spec.get("TaskTemplate")),
         placement=_hash_of(answer.spec.get("TaskTemplate"), _PLACED),
+        job_iteration=answer.job_status.job_iteration.index if answer.job_status else None,
         previous_spec=answer.previous_spec,
     )
 
@@ -747,6 +760,7 @@ class TaskAnswer(Struct, rename="pascal"):
     spec_version: _Version = _NO_VERSION
     created_at: str = ""
     spec: Raw = Raw()
+    job_iteration: _Version | None = None
 
 
 def read_task(answer: TaskAnswer) -> Task:
@@ -770,6 +784,7 @@ def read_task(answer: TaskAnswer) -> Task:
         template=_hash_of_text(bytes(answer.spec)),
         placement=_hash_of_text(bytes(answer.spec), _PLACED),
         reserved=_reserved(bytes(answer.spec)),
+        job_iteration=answer.job_iteration.index if answer.job_iteration else None,
     )
 
 

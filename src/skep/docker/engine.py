@@ -53,6 +53,7 @@ from skep.model.engine import (
     JoinTokens,
     Network,
     Node,
+    PinnedImage,
     Service,
     SwarmLabels,
     Task,
@@ -101,6 +102,12 @@ class ImageCalls:
             return None
         return decode.read_image(answer)
 
+    async def pin_image(self, image: str, login: str | None = None) -> PinnedImage | None:
+        try:
+            return decode.read_pinned(image, await self._manifest(image, login))
+        except SkepError:
+            return None
+
     async def resolve_digest(self, image: str) -> str | None:
         """Keeps the tag, as the Docker CLI does: `name:tag@sha256:…`."""
         if "@" in image:
@@ -127,8 +134,8 @@ class ImageCalls:
         except SkepError:
             return []
 
-    async def _manifest(self, image: str) -> decode.ManifestAnswer:
-        what, auth = f"ask a registry for {image}", (await self._http.credentials(image)).header
+    async def _manifest(self, image: str, login: str | None = None) -> decode.ManifestAnswer:
+        what, auth = f"ask a registry for {image}", login or (await self._http.credentials(image)).header
         return await self._http.read(what, f"distribution/{image}/json", decode.ManifestAnswer, registry_auth=auth)
 
     async def fetch_image(self, image: str) -> None:
@@ -215,15 +222,15 @@ class ServiceCalls:
         answers = await self._http.read("list services", "services", list[decode.ServiceAnswer], filters_query(filters))
         return [decode.read_service(answer) for answer in answers]
 
-    async def create_service(self, spec: JsonObject) -> str:
+    async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
         what, body = f"create service {spec.get('Name', '')}", placed(spec)
-        auth = (await self._credentials(spec)).header
+        auth = (await self._credentials(spec)).header if login is None else login
         created = await self._http.create(
             what, "services/create", _CreatedService, body=body, registry_auth=auth, meaning=service_kind
         )
         return created.ID
 
-    async def update_service(self, service: str, version: int, spec: JsonObject) -> None:
+    async def update_service(self, service: str, version: int, spec: JsonObject, login: str | None = None) -> None:
         """Does not add an empty `Placement` to a service that has none, because its tasks might restart."""
         live = await self._service(service)
         is_placed = PLACEMENT in _template(live.spec)
@@ -233,7 +240,7 @@ class ServiceCalls:
             await self._update(service, version, placed(live.spec), "")
             live = await self._service(service)
             version, is_placed = live.version.index, True
-        auth = (await self._credentials(spec)).header
+        auth = (await self._credentials(spec)).header if login is None else login
         await self._update(service, version, placed(spec) if is_placed else spec, auth)
 
     async def _service(self, service: str) -> decode.ServiceAnswer:

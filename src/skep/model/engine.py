@@ -102,6 +102,7 @@ class Service:
 
     `template` hashes the task template, and is empty if unknown. `placement` is hashed separately, because a change of
     placement alone replaces no tasks (W39). `previous_spec` is the spec that a rollback by the Swarm would restore.
+    `job_iteration` numbers the runs of a service in a job mode, and is None for other modes.
     """
 
     id: str
@@ -116,6 +117,7 @@ class Service:
     template: str = ""
     placement: str = ""
     previous_spec: JsonObject | None = field(default=None, repr=False)
+    job_iteration: int | None = None
 
 
 EXITED_STATES = frozenset({"complete", "failed", "rejected"})
@@ -146,6 +148,7 @@ class Task:
     template: str = ""
     placement: str = ""
     reserved: Compute = NO_COMPUTE
+    job_iteration: int | None = None
 
     @property
     def runs(self) -> bool:
@@ -186,6 +189,14 @@ class Image:
 
     id: str
     digests: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class PinnedImage:
+    """An image and its platforms (`linux/amd64`), as the Docker CLI writes them into a service."""
+
+    reference: str
+    platforms: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,6 +28,9 @@ HALT_DELAY_NS = 1_000_000_000
 HALT_MONITOR_NS = 600_000_000_000
 """In such a move, a replacement that fails within this time halts it."""
 
+_DEFAULT_PACE: JsonObject = {"Parallelism": 1}
+"""Swarm's default, for the services of stacks that have no update_config."""
+
 _MOVABLE = ("", "completed")
 """States of a service's last update after which its tasks are as its spec says. An update that was stopped or undone
 would be carried on, and nobody could tell any more that it was."""
@@ -61,7 +64,7 @@ def _is_movable(service: Service) -> bool:
 
 def _pace(spec: JsonObject) -> JsonObject:
     """The workload's own update settings. Undoing a release overwrites UpdateConfig; RollbackConfig still has them."""
-    own = object_at(_told(spec).get("UpdateConfig", spec.get("UpdateConfig")))
+    own = object_at(_told(spec).get("UpdateConfig", spec.get("UpdateConfig"))) or _DEFAULT_PACE
     return (object_at(spec, "RollbackConfig") or own) if UNDONE_LABEL in object_at(spec, "Labels") else own
 
 

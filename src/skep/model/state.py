@@ -117,6 +117,7 @@ class Observed:
     why: the errors of the unreachable sources, if known.
     beside: a message about unmanaged containers that have the object's name, if any.
     heard_s: how long skep has been observing the object, ignoring short outages.
+    deployed_elsewhere: a message if another tool has taken over a stack's service.
     """
 
     members: tuple[Member, ...] = ()
@@ -127,6 +128,7 @@ class Observed:
     why: str = ""
     beside: str = ""
     heard_s: float = math.inf
+    deployed_elsewhere: str = ""
 
     @property
     def complete(self) -> bool:
@@ -393,6 +395,8 @@ class Record:
     begun: the newest generation whose rollout has started, or 0.
     settled: the newest fully rolled out generation, or 0. The `settled_` fields describe its image (W50).
     complete: the most recent fully rolled out generations, oldest first.
+    claimed: a stack's service belongs to this workload, even if it lacks skep's labels.
+    yielded: the generation during which another tool deployed that service, or 0.
     """
 
     key: Key
@@ -415,6 +419,8 @@ class Record:
     complete: tuple[int, ...] = ()
     platforms: tuple[str, ...] = ()
     settled_platforms: tuple[str, ...] = ()
+    claimed: bool = False
+    yielded: int = 0
 
 
 @dataclass(frozen=True, slots=True)

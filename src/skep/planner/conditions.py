@@ -18,7 +18,7 @@ from skep.model.state import (
 )
 from skep.planner import members
 from skep.planner.members import LASTING_MAX_S, Census, is_exit_count, proven_s, take
-from skep.planner.messages import REMOVING, UNREADABLE, UNSEEN, explain_note, explain_retry
+from skep.planner.messages import DEPLOYED_ELSEWHERE, REMOVING, UNREADABLE, UNSEEN, explain_note, explain_retry
 
 _NOTED = {
     NoteKind.HELD: ConditionType.WAITING,
@@ -68,7 +68,7 @@ def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
     return (
         observed.complete
         and not (desired.removed and observed.lost)
-        and not (desired.withheld or desired.given_up)
+        and not (desired.withheld or desired.given_up or observed.deployed_elsewhere)
         and not ledger.entries
         and not census.outdated
         and not census.gone
@@ -164,7 +164,7 @@ def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
         return Condition(ConditionType.COMPLETE, not left, reason, f"{done} of {done + left} have completed")
     if census.desired.in_place and census.desired.size and not census.staying:
         return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", no_count)
-    ready = sum(m.running for m in census.staying) if census.desired.in_place else census.available
+    ready = sum(m.running + m.completed for m in census.staying) if census.desired.in_place else census.available
     wanted = sum(m.wanted for m in census.staying) if census.desired.in_place else census.desired.size
     enough = ready >= wanted and bool(census.staying or not census.desired.size)
     reason = "MinimumReplicasAvailable" if enough else "MinimumReplicasUnavailable"
@@ -172,6 +172,8 @@ def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
 
 
 def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> Condition:
+    if elsewhere := census.observed.deployed_elsewhere:
+        return Condition(ConditionType.PROGRESSING, False, DEPLOYED_ELSEWHERE, elsewhere)
     refused = next((n for n in plan.notes if n.kind in _FINAL), None)
     if refused is not None:
         return Condition(ConditionType.PROGRESSING, False, refused.kind.value, explain_note(refused, desired.key.name))

@@ -58,6 +58,9 @@ UNREADABLE = "the replica count is unknown"
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
 
+DEPLOYED_ELSEWHERE = "DeployedElsewhere"
+"""The reason of the Progressing condition after another tool has deployed a stack's service."""
+
 _TOO_FEW = "the group is below its desired size"
 """Reason.MISSING for a machine without a logical ID."""
 
@@ -318,10 +321,9 @@ def _available(before: Record, after: Record) -> Iterator[EventText]:
 
 
 def _given_up(before: Record, after: Record) -> Iterator[EventText]:
-    """Report a stalled or failed rollout (W46)."""
-    news = {NoteKind.PROGRESS_DEADLINE_EXCEEDED.value, NoteKind.REVISION_FAILED.value} - {
-        c.reason for c in before.conditions
-    }
+    """Report a stalled or failed rollout (W46), or a deploy by another tool."""
+    reasons = {NoteKind.PROGRESS_DEADLINE_EXCEEDED.value, NoteKind.REVISION_FAILED.value, DEPLOYED_ELSEWHERE}
+    news = reasons - {c.reason for c in before.conditions}
     yield from (EventText(c.reason, c.message) for c in after.conditions if c.reason in news)
 
 

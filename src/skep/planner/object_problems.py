@@ -100,6 +100,9 @@ RULES = {
     "SpecUnreadable": Rule(AT_ONCE, "the stored spec is unreadable", "Apply its file again.", "skep apply -f FILE", ""),
     "LookFailed": Rule(RETRYING_S, "its state cannot be read", "Fix the error.", next="skep retries"),
     "Pending": Rule(WAITING_S, "generation {generation} is not reconciled yet", next="skep reconciles it"),
+    "DeployedElsewhere": Rule(
+        AT_ONCE, "another tool has deployed it", "Deploy the stack with skep again, or free the stack.", next=""
+    ),
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
     "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
     "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation} failed", _FIX_RELEASE, _UNDO, ""),

@@ -1,0 +1,360 @@
+"""Runs the services of stacks on a Swarm, so that skep and `docker stack deploy` can take over from each other.
+
+Unlike other workloads, they get no canary and no defaults, and skep does not undo a failed release: Swarm follows the
+file's `update_config`.
+"""
+
+import asyncio
+import random
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from skep.controller import service_status, service_undo
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.image_digests import is_awaited, is_due, registry_timeout_s
+from skep.controller.service_status import TaskCounts
+from skep.controller.services import (
+    LOGIN_LABEL,
+    SLOT,
+    MarkOfLogin,
+    Prepared,
+    ServiceActuator,
+    Workload,
+    drained_nodes,
+    is_renewed,
+    look_up_names,
+    service_named,
+    without_drains,
+)
+from skep.model.engine import PinnedImage, Service, Task
+from skep.model.errors import RecreateRequiredError
+from skep.model.json import JsonObject, object_at
+from skep.model.plan import NoteKind, Reason
+from skep.model.service_drain import halts_on_failure, is_halted, is_updating, leaving, returned
+from skep.model.spec import WorkloadSpec
+from skep.model.state import Desired, Entry, Health, Member, Observed, Phase, Record
+from skep.planner import service_spec, stack_service
+from skep.planner.members import PROVEN_S
+from skep.planner.messages import DEPLOYED_ELSEWHERE
+from skep.planner.service_spec import (
+    CONTROLLER_LABEL,
+    FINGERPRINT_LABEL,
+    FORMAT,
+    INTERRUPTED,
+    MONITOR_S,
+    MOVED,
+    RENEWED,
+    UID_LABEL,
+    WORKLOAD_LABEL,
+    image_of,
+)
+from skep.planner.stack_service import Difference, is_job, origin_of
+from skep.ports import Advance, Clock, Engine, Secrets
+from skep.store.documents import SpecDocument
+
+# --- Images and logins
+
+CLIENT_LOGIN_LABEL = "skep.client-login"
+"""On the service: a keyed hash of the last login that a client sent for it."""
+
+
+class ClientLogins:
+    """The registry logins of each stack's last deploy with --with-registry-auth. They are kept in memory only."""
+
+    def __init__(self) -> None:
+        self._logins: dict[str, Mapping[str, str]] = {}
+
+    def remember(self, stack: str, logins: Mapping[str, str]) -> None:
+        """Replace a stack's logins: values of X-Registry-Auth, by image."""
+        self._logins[stack] = logins
+
+    def of(self, spec: WorkloadSpec) -> str | None:
+        origin = origin_of(spec)
+        return self._logins.get(origin.stack, {}).get(image_of(origin.body))
+
+
+async def choose_image(
+    manager: Engine, spec: WorkloadSpec, live: Service | None, *, resolve: bool, login: str | None = None
+) -> PinnedImage:
+    """The image to deploy. The running one stays, unless the file names another one or `resolve` is set.
+
+    If the registry does not respond, a running digest of the tag stays too.
+    """
+    origin = origin_of(spec)
+    tag = image_of(origin.body)
+    running = stack_service.running_image(live.spec, origin.body) if live else None
+    if running and not resolve:
+        return running
+    if resolve or origin.resolve_image != "never":
+        with suppress(TimeoutError):
+            async with asyncio.timeout(registry_timeout_s(await manager.image(tag))):
+                if pinned := await manager.pin_image(tag, login):
+                    return pinned
+    return running if running and tag in (running.reference, running.reference.partition("@")[0]) else PinnedImage(tag)
+
+
+# --- Desired state
+
+
+@dataclass(frozen=True, slots=True)
+class Deploy:
+    """The inputs of one reconcile, in addition to `Workload`.
+
+    spec: the desired service spec, with names instead of IDs.
+    networks: IDs by name.
+    claimed: the service belongs to this workload even without skep's labels.
+    delivered, settled: this generation has reached the service, and has been fully rolled out.
+    yielded: another tool has deployed the service since then.
+    """
+
+    spec: JsonObject = field(repr=False)
+    networks: Mapping[str, str]
+    api_version: str
+    claimed: bool
+    delivered: bool
+    settled: bool
+    yielded: bool
+    client_login: str | None = field(repr=False)
+    client_login_hash: str
+
+
+@dataclass(frozen=True, slots=True)
+class StackServices:
+    """The part of the Swarm backend that is specific to stacks."""
+
+    clusters: ClusterRegistry
+    secrets: Secrets
+    clock: Clock
+    rng: random.Random
+    mark_of_login: MarkOfLogin
+    client_logins: ClientLogins
+
+    async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
+        """Implements services.Prepare."""
+        spec, engine = workload.spec, workload.engine
+        record = await self._pin(document, _with_ownership(record), workload)
+        image = PinnedImage(record.image or spec.image, record.platforms)
+        service = stack_service.desired_spec(spec, image)
+        names, missing = await look_up_names(engine, *stack_service.references(service))
+        fingerprint = service_spec.fingerprint(service, self.secrets.keyed_hash)
+        client_login = self.client_logins.of(spec)
+        deploy = Deploy(
+            spec=service,
+            networks=names.networks,
+            api_version=(await engine.info()).api_version if engine and stack_service.needs_newer_api(service) else "",
+            claimed=record.claimed,
+            delivered=not workload.is_asked_anew and record.ledger.applied == fingerprint,
+            settled=record.settled == document.generation,
+            yielded=record.yielded == document.generation,
+            client_login=client_login,
+            client_login_hash=self._hash(client_login),
+        )
+        workload = replace(
+            workload,
+            rendered={} if missing else {FORMAT: stack_service.with_ids(service, names)},
+            login=self._hash(await self.mark_of_login(image.reference)),
+        )
+        once = spec.restart.once
+        progress_s = 0.0 if once else stack_service.progress_deadline_s(spec)
+        desired = replace(
+            desired,
+            fingerprint=fingerprint,
+            lasting_s=0.0 if once else MONITOR_S if spec.restart.may_complete else PROVEN_S,
+            hold="another tool has deployed the stack" if deploy.yielded else "",
+            limits=replace(desired.limits, progress_s=progress_s, failure_action=""),
+        )
+        actuator = StackServiceActuator(workload, deploy, self.clusters, self.clock, self.rng)
+        return Prepared(record, desired, actuator, missing)
+
+    def _hash(self, login: str | None) -> str:
+        return self.secrets.keyed_hash(login) if login else ""
+
+    async def _pin(self, document: SpecDocument, record: Record, workload: Workload) -> Record:
+        """Pin the image once for each deploy. An adoption keeps the running image, even if its tag has moved."""
+        spec, engine = workload.spec, workload.engine
+        if engine is None or document.removed:
+            return record
+        was_elsewhere = not record.claimed or record.yielded == record.observed_generation
+        if not is_due(document, record, spec.image) and not (was_elsewhere and workload.is_asked_anew):
+            return record
+        live = await service_named(engine, spec.name)
+        resolve = record.claimed and is_awaited(document, record)
+        image = await choose_image(engine, spec, live, resolve=resolve, login=self.client_logins.of(spec))
+        return replace(
+            record, image=image.reference, platforms=image.platforms, image_spec=spec.image, resolved=document.resolve
+        )
+
+
+def _with_ownership(record: Record) -> Record:
+    """Keep two results of the last reconcile, which a new generation or an outage would erase."""
+    reasons = {condition.reason for condition in record.conditions}
+    return replace(
+        record,
+        claimed=record.claimed or bool(record.ledger.applied) or NoteKind.JOB_FAILED in reasons,
+        yielded=record.observed_generation if DEPLOYED_ELSEWHERE in reasons else record.yielded,
+    )
+
+
+# --- Observing and acting
+
+
+class StackServiceActuator(ServiceActuator):
+    """Implements ports.Actuator for a service of a stack.
+
+    Any update runs a job again. A job that matches its file is therefore never updated, not even to add labels.
+    """
+
+    def __init__(
+        self, workload: Workload, deploy: Deploy, clusters: ClusterRegistry, clock: Clock, rng: random.Random
+    ) -> None:
+        super().__init__(workload, clusters, clock, rng)
+        self._deploy = deploy
+
+    async def _find(self, engine: Engine, workload: Workload) -> Service | None:
+        if self._deploy.claimed:
+            return await service_named(engine, workload.spec.name)
+        return await super()._find(engine, workload)
+
+    async def _observe(self, engine: Engine, desired: Desired) -> Observed:
+        found = await self._find(engine, self._workload)
+        if found is None:
+            return Observed(deployed_elsewhere=self._notice("removed", ()) if self._deploy.yielded else "")
+        state = "updating" if is_halted(found) else found.update_state
+        found = replace(found, spec=returned(found.spec, await drained_nodes(engine, found)), update_state=state)
+        tasks = service_status.current_run(found, await engine.tasks({"service": [found.id]}))
+        self.tasks, self.template = tuple(tasks), found.template
+        spec = stack_service.with_mode_of(self._workload.spec, found.spec)
+        nodes = await engine.nodes() if service_status.needs_nodes(spec, found, tasks) else ()
+        counts = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
+        changed = self._differences(found, desired.fingerprint)
+        member = self._counted_member(found, counts, desired.fingerprint)
+        if self._is_deployed_elsewhere(found, changed):
+            return Observed((member,), deployed_elsewhere=self._notice("deployed", changed))
+        if is_job(found.spec) and not changed:
+            return Observed((member,))
+        interrupted = service_status.is_interrupted(found, tasks, nodes)
+        # Swarm also pauses an update if a task exits with code 0, and keeps the state of an earlier rollback.
+        if state in service_status.UNDONE and not interrupted and (changed or not counts.is_through):
+            detail = member.detail or found.update_message
+            member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=detail)
+        is_urgent = counts.trouble.kind is NoteKind.IMAGE_PULL_FAILED
+        repairs = {INTERRUPTED: interrupted, MOVED: counts.stranded, RENEWED: self._renews(found, tasks, is_urgent)}
+        drift = (*_names(changed), *(repair for repair, is_needed in repairs.items() if is_needed))
+        return Observed((self._identified(replace(member, drift=drift), found),))
+
+    def _counted_member(self, found: Service, counts: TaskCounts, fingerprint: str) -> Member:
+        """The service as an up-to-date member."""
+        return Member(
+            id=found.id,
+            slot=SLOT,
+            fingerprint=fingerprint,
+            health=Health.HEALTHY if counts.is_through and not is_updating(found) else Health.UNHEALTHY,
+            source=self._workload.cluster,
+            created_s=found.created_s,
+            running=counts.running,
+            wanted=counts.wanted,
+            updated=counts.updated,
+            completed=counts.completed,
+            failed=counts.failed,
+            detail=counts.trouble.text,
+            trouble=counts.trouble.kind,
+        )
+
+    def _identified(self, member: Member, found: Service) -> Member:
+        """Mark the member as outdated or foreign according to its labels, and hide errors of earlier releases."""
+        workload = self._workload
+        applied = found.labels.get(FINGERPRINT_LABEL, "") if found.labels.get(UID_LABEL) == workload.owner.uid else ""
+        if applied != member.fingerprint and not self._deploy.delivered:
+            member = replace(member, detail="", trouble=None)
+        is_ours = workload.owner.owns(found) or self._deploy.delivered or (self._deploy.claimed and is_job(found.spec))
+        return replace(member, fingerprint=applied, foreign=not is_ours)
+
+    def _differences(self, found: Service, fingerprint: str) -> Sequence[Difference]:
+        """Once a spec has been sent, fields that an engine may have dropped are not drift, even after its upgrade."""
+        deploy, was_sent = self._deploy, found.labels.get(FINGERPRINT_LABEL) == fingerprint
+        api_version = stack_service.OLDEST_API if was_sent else deploy.api_version
+        return stack_service.differences(found.spec, deploy.spec, deploy.networks, api_version)
+
+    def _is_deployed_elsewhere(self, found: Service, changed: Sequence[Difference]) -> bool:
+        """Whether another tool has replaced this generation's spec.
+
+        The labels are also missing if Swarm has rolled back the update that adopted the service.
+        """
+        deploy = self._deploy
+        if not deploy.delivered:
+            return False
+        if is_job(found.spec):
+            return bool(changed)
+        is_own_failure = found.update_state.startswith("rollback") and not (deploy.settled or deploy.yielded)
+        return not self._workload.owner.owns(found) and not is_own_failure
+
+    def _notice(self, verb: str, changed: Sequence[Difference]) -> str:
+        stack = origin_of(self._workload.spec).stack
+        fields = f" with changes to {', '.join(_names(changed))}" if changed else ""
+        return f"the service was {verb} outside skep{fields}; skep leaves it alone until you deploy stack {stack} again"
+
+    def _logins(self) -> dict[str, str]:
+        """The hashes of the known logins, by label."""
+        hashes = {LOGIN_LABEL: self._workload.login, CLIENT_LOGIN_LABEL: self._deploy.client_login_hash}
+        return {label: value for label, value in hashes.items() if value}
+
+    def _renews(self, found: Service, tasks: Sequence[Task], is_urgent: bool) -> bool:
+        """Whether to send a newer login by itself. Swarm would run completed replicas again."""
+        has_completed = self._workload.spec.restart.may_complete and service_status.has_completed(tasks)
+        return (is_urgent or not has_completed) and any(
+            is_renewed(found, tasks, value, asked=is_urgent, label=label) for label, value in self._logins().items()
+        )
+
+    def _newest_login(self, found: Service) -> str | None:
+        """The `login` for an update: the client's or this host's if it has changed, otherwise the stored one."""
+        changed = [label for label, value in self._logins().items() if found.labels.get(label) != value]
+        return self._deploy.client_login if CLIENT_LOGIN_LABEL in changed else None if changed else ""
+
+    def _labelled(self, fingerprint: str, logins: Mapping[str, str]) -> JsonObject:
+        workload, _ = self._ready()
+        spec, owner = workload.rendered[FORMAT], workload.owner
+        own = {CONTROLLER_LABEL: owner.controller, WORKLOAD_LABEL: workload.spec.name, UID_LABEL: owner.uid}
+        return {**spec, "Labels": {**object_at(spec, "Labels"), **own, FINGERPRINT_LABEL: fingerprint, **logins}}
+
+    async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        await self._create(self._labelled(desired.fingerprint, self._logins()), advance, self._deploy.client_login)
+
+    async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
+        await self._apply(desired.fingerprint, advance)
+
+    async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
+        is_retry = MOVED in member.drift or (bool(member.failed) and entry.reason is Reason.OUTDATED)
+        await self._apply(desired.fingerprint, advance, is_retry)
+
+    async def _apply_to(self, found: Service, fingerprint: str, advance: Advance, is_retry: bool) -> None:
+        workload, engine = self._ready()
+        live = without_drains(found)
+        changed = self._differences(live, fingerprint)
+        if self._is_deployed_elsewhere(live, changed) or (is_job(live.spec) and not changed and not is_retry):
+            return
+        tasks = await engine.tasks({"service": [found.id]})
+        replaces = is_job(live.spec) or any(one.replaces_tasks for one in changed)
+        is_stuck = found.update_state == "paused" and service_undo.is_mixed(found, tasks)
+        force = (is_retry or is_stuck) and not replaces
+        trouble = service_status.counted(workload.spec, found, tasks, (), self._clock.wall_s()).trouble
+        # Together with a new placement, a new login would replace the tasks.
+        is_in_place = not any(one.is_placement for one in changed) and found.spec == live.spec
+        is_urgent = trouble.kind is NoteKind.IMAGE_PULL_FAILED
+        renews = replaces or force or is_urgent or (is_in_place and self._renews(found, tasks, is_urgent=False))
+        logins = {label: found.labels[label] for label in (LOGIN_LABEL, CLIENT_LOGIN_LABEL) if label in found.labels}
+        desired = self._labelled(fingerprint, logins | self._logins() if renews else logins)
+        spec = stack_service.update_spec(live.spec, desired, changed, force=force)
+        spec = leaving(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
+        await advance(Phase.BEGUN)
+        try:
+            await engine.update_service(found.id, found.version, spec, self._newest_login(found) if renews else "")
+        except RecreateRequiredError:
+            if not (self._deploy.claimed or workload.owner.owns(found)):
+                raise  # Adoption never removes a service.
+            await engine.remove_service(found.id)
+            await self._create(self._labelled(fingerprint, self._logins()), advance, self._deploy.client_login)
+
+
+def _names(changed: Sequence[Difference]) -> list[str]:
+    return [one.name for one in stack_service.significant(changed)]
