@@ -144,6 +144,7 @@ class ContainerBackend:
     ) -> Desired:
         """Build the desired state. `settled` is the settled template's fingerprint, or "" if that is not used."""
         spec, one_each = workload.spec, container_spec.takes_one_each(workload.spec)
+        spec = service_spec.rolling_back(spec) if is_automatic(document) else spec
         lost = {e.source for e in sight.engines if e.lost}
         there = [s for s in workload.sources if s not in lost]
         # A global workload wants at least one replica, since 0 of 0 would count as ready.
@@ -249,6 +250,8 @@ class ContainerBackend:
 def _least_ready_s(document: SpecDocument, spec: WorkloadSpec) -> float | None:
     """Return MinReady. An automatic rollback must prove stable even if no outdated replica waits for it (W47)."""
     asked_s = spec.updating.min_ready_s
+    if asked_s is None and document.generation > 1:  # Delay and Monitor apply only to updates
+        asked_s = max(spec.updating.delay_s or 0.0, spec.updating.monitor_s or 0.0) or None
     return PROVEN_S if asked_s is None and is_automatic(document) else asked_s
 
 

@@ -170,7 +170,7 @@ def _is_other_service(old: WorkloadSpec, new: WorkloadSpec) -> bool:
 def _of_tasks(spec: WorkloadSpec) -> object:
     names = service_spec.Names(
         {ref.source: ref.source for ref in spec.secrets},
-        {ref.source: ref.source for ref in spec.configs},
+        {name: name for name in service_spec.config_names(spec)},
         {name: name for name in spec.networks},
     )
     rendered = service_spec.render(spec, spec.image, "", names)

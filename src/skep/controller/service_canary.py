@@ -4,11 +4,11 @@ Swarm stops an old replica as soon as its replacement starts, and a change of Mo
 can be held back within a service, so the canary runs as a separate service.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 
 from skep.controller.service_status import error_of
 from skep.model.engine import EXITED_STATES, Node, Task
-from skep.model.json import Json, JsonObject, object_at
+from skep.model.json import Json, JsonObject, map_strings, object_at
 from skep.model.placeholders import with_workload
 from skep.model.spec import WorkloadSpec
 from skep.planner.service_spec import CONTROLLER_LABEL, FINGERPRINT_LABEL, UID_LABEL, WORKLOAD_LABEL, canary_name
@@ -21,7 +21,11 @@ def spec_of(service: JsonObject) -> JsonObject:
     """One replica of the service's template. It has no ports, aliases or user labels, so it receives no traffic."""
     labels, template = object_at(service, "Labels"), object_at(service, "TaskTemplate")
     networks, container = template.get("Networks"), object_at(template, "ContainerSpec")
-    named = {key: _with_name(container[key], str(service["Name"])) for key in ("Env", "Mounts") if key in container}
+    named = {
+        key: _with_name(container[key], str(service["Name"]))
+        for key in ("Env", "Mounts", "Hostname")
+        if key in container
+    }
     return {
         "Name": canary_name(str(service["Name"])),
         "Labels": {name: labels[name] for name in (CONTROLLER_LABEL, WORKLOAD_LABEL, UID_LABEL, FINGERPRINT_LABEL)},
@@ -36,11 +40,7 @@ def spec_of(service: JsonObject) -> JsonObject:
 
 def _with_name(value: Json, name: str) -> Json:
     """Expand {{.Service.Name}} to `name`. Swarm would expand it to the canary's name."""
-    if isinstance(value, str):
-        return with_workload(value, name)
-    if isinstance(value, Mapping):
-        return {key: _with_name(part, name) for key, part in value.items()}
-    return [_with_name(part, name) for part in value] if isinstance(value, list) else value
+    return map_strings(value, lambda text: with_workload(text, name))
 
 
 def verdict(spec: WorkloadSpec, task: Task, *, recreates: bool) -> str | None:

@@ -13,7 +13,7 @@ from skep.model.engine import EXITED_STATES, LIVE, Service, Task
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import UNDONE_LABEL
 from skep.model.spec import Rolling
-from skep.planner.service_spec import modes_differ, tolerates_failures
+from skep.planner.service_spec import FIELDS_LABEL, modes_differ, tolerates_failures
 from skep.ports import Clock, Engine
 
 SERVED_LABEL = "skep.served"
@@ -45,7 +45,7 @@ def is_failing(service: Service, tasks: Sequence[Task]) -> bool:
 def crashes_late(service: Service, tasks: Sequence[Task], updating: Rolling) -> bool:
     """Whether a new task crashed while old ones are still to be replaced. The Swarm watches a task for 5 s only, and
     would go on to replace them all. A spec that tolerates failures, or sets that time, is left to the Swarm."""
-    if tolerates_failures(updating) or updating.min_ready_s is not None:
+    if tolerates_failures(updating) or updating.min_ready_s is not None or updating.monitor_s:
         return False
     made = [t for t in tasks if t.template == service.template and t.created_s >= service.update_began_s]
     is_rolling = service.update_state == "updating" and bool(_older(service, tasks))
@@ -140,10 +140,13 @@ def undo_spec(
         pace["Order"] = "stop-first"
     elif one_by_one and pace.get("Order") == "stop-first":
         pace["Parallelism"] = 1
+    labels = {name: value for name, value in object_at(live, "Labels").items() if name != FIELDS_LABEL}
+    if fields := object_at(before, "Labels").get(FIELDS_LABEL):  # it describes the template
+        labels[FIELDS_LABEL] = fields
     return {
         **before,
         "Mode": (before if modes_differ(live, before) else live)["Mode"],
-        "Labels": {**object_at(live, "Labels"), UNDONE_LABEL: why[:REASON_MAX]},
+        "Labels": {**labels, UNDONE_LABEL: why[:REASON_MAX]},
         "UpdateConfig": {**pace, "FailureAction": "continue"},
     }
 

@@ -175,7 +175,8 @@ class Workload:
             is_outdated = found.labels.get(FINGERPRINT_LABEL) != fingerprint or UNDONE_LABEL in found.labels
             return (service_spec.changes if is_outdated else service_spec.drift)(wanted, found.spec)
         said = service_adoption.said(wanted, self.spec)
-        changed = service_spec.drift(service_adoption.over_adopted(found.spec, said, wanted), found.spec)
+        merged = service_adoption.over_adopted(found.spec, said, wanted)
+        changed = service_spec.drift(service_spec.with_removals(merged, found.spec), found.spec)
         if service_adoption.KEPT_LABEL in found.labels:
             return changed
         kept = ", ".join(service_spec.spec_fields(service_adoption.staying(found.spec, said)))

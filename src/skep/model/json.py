@@ -1,6 +1,6 @@
 """Types for parsed and raw JSON."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NewType
 
 Json = None | bool | int | float | str | Sequence["Json"] | Mapping[str, "Json"]
@@ -29,3 +29,12 @@ def list_at(value: Json, *path: str) -> Sequence[Json]:
     """The array at a path of keys, or an empty one if there is none."""
     found = value_at(value, *path)
     return found if isinstance(found, Sequence) and not isinstance(found, str) else ()
+
+
+def map_strings(value: Json, change: Callable[[str], str]) -> Json:
+    """Apply `change` to every string in a value, except the keys of objects."""
+    if isinstance(value, str):
+        return change(value)
+    if isinstance(value, Mapping):
+        return {key: map_strings(part, change) for key, part in value.items()}
+    return [map_strings(part, change) for part in value] if isinstance(value, Sequence) else value

@@ -2,13 +2,16 @@
 
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
 from skep.model.engine import ClusterKind, Container, EngineState, runs_on
-from skep.model.json import Json, JsonObject, object_at
-from skep.model.placeholders import OF_NODES, asked_for, filled
-from skep.model.spec import Device, Gpus, Mount, Port, Resources, Rolling, WorkloadSpec
+from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, value_at
+from skep.model.placeholders import OF_NODES, filled, go_template_fields
+from skep.model.spec import Device, Gpus, Logging, Mount, Pairs, Port, Resources, Rolling, WorkloadSpec
+from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Health, Life
 from skep.planner.constraints import ENGINE_LABEL, constraint_parts, is_met
+from skep.planner.docker_limits import version_refusal
 from skep.planner.service_spec import (
     CONTROLLER_LABEL,
     FINGERPRINT_LABEL,
@@ -18,9 +21,13 @@ from skep.planner.service_spec import (
     STATE_LABEL,
     UID_LABEL,
     WORKLOAD_LABEL,
+    attachments_of,
     format_label,
     health_check,
+    if_set,
+    mount_options,
     pruned,
+    shared_options,
     surge_of,
     unavailable_of,
 )
@@ -55,7 +62,7 @@ def render(spec: WorkloadSpec, image: str, controller: str, format: int = FORMAT
     body: dict[str, Json] = {
         "Image": image,
         "Labels": {
-            **dict(spec.labels),
+            **dict(spec.labels + spec.service_labels + spec.container_labels + _stack_labels(spec)),
             STATE_LABEL: spec.name,
             CONTROLLER_LABEL: controller,
             WORKLOAD_LABEL: spec.name,
@@ -66,16 +73,25 @@ def render(spec: WorkloadSpec, image: str, controller: str, format: int = FORMAT
     optional: dict[str, Json] = {
         "Entrypoint": list(spec.command),
         "Cmd": list(spec.args),
-        "Env": [f"{name}={value}" for name, value in spec.env],
+        "Env": [*(f"{name}={value}" for name, value in spec.env), *spec.unset_env],
         "User": spec.user,
         "ExposedPorts": {_target(p): {} for p in spec.ports},
         "Healthcheck": health_check(spec.health_check) if spec.health_check else {},
         "NetworkingConfig": _networking(spec),
+        "Hostname": spec.hostname,
+        "WorkingDir": spec.working_dir,
+        "Tty": spec.tty,
+        "OpenStdin": spec.stdin,
+        "StopSignal": spec.stop_signal,
     }
     body |= {name: value for name, value in optional.items() if value}
     if spec.stop_grace_s is not None:
         body["StopTimeout"] = math.ceil(spec.stop_grace_s)
     return body
+
+
+def _stack_labels(spec: WorkloadSpec) -> Pairs:
+    return ((NAMESPACE_LABEL, spec.stack.stack),) if spec.stack else ()
 
 
 def labelled(rendered: JsonObject, uid: str, slot: str, request: str, fingerprint: str) -> dict[str, Json]:
@@ -88,37 +104,23 @@ def labelled(rendered: JsonObject, uid: str, slot: str, request: str, fingerprin
 
 def placed(body: JsonObject, values: Mapping[str, str]) -> dict[str, Json]:
     """Fill in the placeholders of a container's body."""
-    host = body["HostConfig"]
-    assert isinstance(host, Mapping)
-    env = [f"{name}={filled(value, values)}" for name, value in _variables(body)]
-    mounts: list[Json] = [
-        {name: filled(part, values) if isinstance(part, str) else part for name, part in mount.items()}
-        for mount in _mounts(body)
-    ]
+    host = object_at(body, "HostConfig")
+    variables = (str(variable).partition("=") for variable in list_at(body, "Env"))
+    env = [name + equals + filled(value, values) for name, equals, value in variables]
     return {
         **body,
-        **({"Env": env} if env else {}),
-        "HostConfig": {**host, **({"Mounts": mounts} if mounts else {})},
+        **if_set(Env=env, Hostname=_filled(body.get("Hostname"), values)),
+        "HostConfig": {**host, **if_set(Mounts=_filled(host.get("Mounts"), values))},
     }
+
+
+def _filled(value: Json, values: Mapping[str, str]) -> Json:
+    return map_strings(value, lambda text: filled(text, values))
 
 
 def asks_for_node(body: JsonObject) -> bool:
     """Whether the body has placeholders that depend on the engine."""
-    mounted = (str(mount.get(field, "")) for mount in _mounts(body) for field in ("Source", "Target"))
-    return any(asked_for(text) & OF_NODES for text in (*(value for _, value in _variables(body)), *mounted))
-
-
-def _variables(body: JsonObject) -> Iterator[tuple[str, str]]:
-    env = body.get("Env")
-    for variable in env if isinstance(env, list) else ():
-        name, _, value = str(variable).partition("=")
-        yield name, value
-
-
-def _mounts(body: JsonObject) -> Sequence[JsonObject]:
-    host = body["HostConfig"]
-    mounts = host.get("Mounts") if isinstance(host, Mapping) else None
-    return [mount for mount in mounts if isinstance(mount, Mapping)] if isinstance(mounts, list) else []
+    return placed(body, dict.fromkeys(OF_NODES, "node")) != placed(body, {})
 
 
 def name_of(workload: str, slot: str, request: str) -> str:
@@ -131,12 +133,32 @@ def _host_config(spec: WorkloadSpec) -> dict[str, Json]:
     bindings: dict[str, Json] = {_target(p): _bindings(spec.ports, _target(p)) for p in spec.ports}
     optional: dict[str, Json] = {
         "PortBindings": bindings,
-        "Mounts": [_mount(m) for m in spec.mounts],
+        "Mounts": [_mount(replace(m, labels=m.labels + _stack_labels(spec))) for m in spec.mounts],
         "NetworkMode": spec.networks[0] if spec.networks else "",
         **_resources(spec.resources),
         **host_rights(spec),
     }
-    return {"RestartPolicy": {"Name": "no"}} | {name: value for name, value in optional.items() if value}
+    return {"RestartPolicy": {"Name": "no"}, **if_set(**optional), **_runtime_options(spec)}
+
+
+def _runtime_options(spec: WorkloadSpec) -> dict[str, Json]:
+    logging: Json = {"Type": spec.logging.driver, "Config": dict(spec.logging.options)}
+    accounts = if_set(file=spec.credential_spec.file, registry=spec.credential_spec.registry)
+    return shared_options(spec) | if_set(
+        GroupAdd=list(spec.groups),
+        ReadonlyRootfs=spec.read_only,
+        CapAdd=list(spec.capabilities.add),
+        CapDrop=list(spec.capabilities.drop),
+        LogConfig=None if spec.logging == Logging() else logging,
+        Dns=list(spec.dns.servers),
+        DnsSearch=list(spec.dns.search),
+        DnsOptions=list(spec.dns.options),
+        ExtraHosts=[f"{host.name}:{host.ip}" for host in spec.extra_hosts],
+        SecurityOpt=[*spec.security_options, *(f"credentialspec={kind}://{name}" for kind, name in accounts.items())],
+        ShmSize=spec.shm_size,
+        PidMode=spec.pid_mode,
+        IpcMode=spec.ipc_mode,
+    )
 
 
 def _target(port: Port) -> str:
@@ -145,11 +167,20 @@ def _target(port: Port) -> str:
 
 def _bindings(ports: Iterable[Port], target: str) -> list[Json]:
     """Ports are published on the container's host in either mode. Without a number, Docker chooses one."""
-    return [{"HostPort": str(p.published) if p.published else ""} for p in ports if _target(p) == target]
+    return [
+        {"HostPort": str(p.published) if p.published else "", **if_set(HostIp=p.host_ip)}
+        for p in ports
+        if _target(p) == target
+    ]
 
 
 def _mount(mount: Mount) -> JsonObject:
-    there: JsonObject = {"Type": mount.type, "Target": mount.target, "ReadOnly": mount.read_only}
+    there: JsonObject = {
+        "Type": mount.type,
+        "Target": mount.target,
+        "ReadOnly": mount.read_only,
+        **mount_options(mount),
+    }
     return {**there, "Source": mount.source} if mount.source else there
 
 
@@ -165,7 +196,14 @@ def _resources(resources: Resources) -> dict[str, Json]:
 
 def _networking(spec: WorkloadSpec) -> JsonObject:
     """On user-defined networks, containers find each other by the workload's name, as in Swarm mode."""
-    ends: dict[str, Json] = {n: {"Aliases": [spec.name]} for n in spec.networks if n not in BUILTIN_NETWORKS}
+    ends: dict[str, Json] = {
+        one.name: if_set(
+            Aliases=None if one.name in BUILTIN_NETWORKS else list(dict.fromkeys((spec.name, *one.aliases))),
+            DriverOpts=dict(one.options),
+        )
+        for one in attachments_of(spec)
+        if one.options or one.name not in BUILTIN_NETWORKS
+    }
     return {"EndpointsConfig": ends} if ends else {}
 
 
@@ -253,16 +291,37 @@ def rollout_limits(size: int, engines: int, one_each: bool, updating: Rolling) -
 
 def refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
     """One sentence for each field that these engines do not support."""
-    return "; ".join(filter(None, (*_permanent_refusals(spec, engines), _network_refusal(spec, engines))))
+    too_old = (version_refusal(spec, e.source, e.api_version) for e in engines if e.heard and fits(spec, e))
+    return "; ".join(filter(None, (*_permanent_refusals(spec, engines), _network_refusal(spec, engines), *too_old)))
 
 
 def is_refused_for_good(spec: WorkloadSpec, engines: Sequence[EngineState]) -> bool:
-    """Whether a refusal lasts until the spec changes. An engine upgrade can end the one for networks."""
+    """Whether a refusal lasts until the spec changes. An engine upgrade can end the others."""
     return any(_permanent_refusals(spec, engines))
 
 
 def _permanent_refusals(spec: WorkloadSpec, engines: Sequence[EngineState]) -> tuple[str, ...]:
-    return (*_always_refused(spec), *_classic_refused(spec, engines), _constraint_refusal(spec))
+    return (
+        *_always_refused(spec),
+        *_classic_refused(spec, engines),
+        _constraint_refusal(spec),
+        *_swarm_only(spec, engines),
+    )
+
+
+def _swarm_only(spec: WorkloadSpec, engines: Sequence[EngineState]) -> Iterator[str]:
+    """A single engine satisfies any Spread. A request for GPUs replaces their generic resource."""
+    generic = [kind for kind, _ in spec.resources.reserve_generic if not (spec.gpus and GPU in kind.lower())]
+    has_nodes = len(engines) > 1 or any(e.kind is ClusterKind.CLASSIC for e in engines)
+    used = {
+        "Spread: only a Swarm spreads replicas by label": spec.spread and has_nodes,
+        "Resources.Reservations.Generic: only a Swarm has generic resources": generic,
+        "CredentialSpec.Config: only a Swarm reads it from a config": spec.credential_spec.config,
+        "Mounts: only a Swarm has cluster volumes": any(m.type == "cluster" for m in spec.mounts),
+    }
+    if spec.go_templates:
+        used |= {f"{path}: only a Swarm evaluates this Go template": True for path in go_template_fields(spec)}
+    return (f"{reason}; leave it out, or run the workload on a Swarm" for reason, is_used in used.items() if is_used)
 
 
 def _always_refused(spec: WorkloadSpec) -> tuple[str, ...]:
@@ -376,8 +435,23 @@ _HOST_FIELDS = (
     "PortBindings",
     "Privileged",
     "RestartPolicy",
+    *(
+        "Dns",
+        "DnsOptions",
+        "DnsSearch",
+        "ExtraHosts",
+        "GroupAdd",
+        "OomScoreAdj",
+        "PidMode",
+        "ReadonlyRootfs",
+        "Sysctls",
+    ),
 )
 """HostConfig fields that skep sets or that a user would notice. The engine chooses the rest."""
+
+_DEFAULTED_HOST_FIELDS = ("Init", "IpcMode", "Isolation", "LogConfig", "ShmSize")
+_EXTENDED_HOST_FIELDS = ("SecurityOpt", "Ulimits")
+"""HostConfig fields that the engine fills in or extends from its own settings. Only our values are compared."""
 
 _DEFAULT_NETWORKS = ("", "default", "bridge")
 
@@ -395,7 +469,22 @@ def matches_body(ours: JsonObject, live: JsonObject, image: JsonObject) -> bool:
         and _same(_chosen(ours_host), _chosen(host))
         and _network(ours_host) == _network(host)
         and _ends(ours) <= _ends(object_at(live, "NetworkSettings"), "Networks")
+        and _has_options(ours, live)
     )
+
+
+def _has_options(ours: JsonObject, live: JsonObject) -> bool:
+    """Whether `live` has our values in the fields to which an engine adds its own."""
+    host, live_host = object_at(ours, "HostConfig"), object_at(live, "HostConfig")
+    lists = [(host.get(name), live_host.get(name)) for name in _EXTENDED_HOST_FIELDS]
+    values = [(host.get(name), live_host.get(name)) for name in _DEFAULTED_HOST_FIELDS]
+    values.append((ours.get("Hostname"), value_at(live, "Config", "Hostname")))
+    for network, endpoint in object_at(ours, "NetworkingConfig", "EndpointsConfig").items():
+        found = object_at(live, "NetworkSettings", "Networks", network)
+        lists.append((list_at(endpoint, "Aliases")[1:], found.get("Aliases")))  # the first is the workload's name
+        values.append((value_at(endpoint, "DriverOpts"), found.get("DriverOpts")))
+    has_items = all(item in _list(theirs) for mine, theirs in lists for item in _list(mine))
+    return has_items and all(mine is None or _same(pruned(mine), theirs) for mine, theirs in values)
 
 
 def image_asked_for(live: JsonObject) -> str:
@@ -416,6 +505,8 @@ def _of_config(config: JsonObject, image: JsonObject) -> JsonObject:
         "Healthcheck": {**_check(image), **_check(config)},
         "Labels": _labels(image) | _labels(config),
         "StopTimeout": config.get("StopTimeout"),
+        **{name: config.get(name) or image.get(name) or "" for name in ("WorkingDir", "StopSignal")},
+        **{name: bool(config.get(name)) for name in ("Tty", "OpenStdin")},
     }
 
 

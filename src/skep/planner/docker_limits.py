@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from skep.model.engine import ClusterKind, EngineState
 from skep.model.errors import Fault
-from skep.model.placeholders import OF_NODES, asked_for
+from skep.model.placeholders import OF_NODES, asked_for, templated_fields
 from skep.model.spec import Mount, WorkloadSpec
 from skep.planner.constraints import constraint_parts
 
@@ -96,10 +96,7 @@ def _is_long(text: str) -> bool:
 
 def _of_nodes(spec: WorkloadSpec) -> Iterator[Fault]:
     """Node placeholders cannot be filled before the manager has chosen a node."""
-    texts = {f"Env.{name}": value for name, value in spec.env}
-    for index, mount in enumerate(spec.mounts):
-        texts |= {f"Mounts[{index}].Source": mount.source, f"Mounts[{index}].Target": mount.target}
-    for path, text in texts.items():
+    for path, text in templated_fields(spec):
         for name in sorted(asked_for(text) & OF_NODES):
             yield Fault(f"{{{{.{name}}}}} is not supported on a classic Swarm: its manager chooses the node", path)
 
@@ -113,6 +110,8 @@ def _on_swarm(spec: WorkloadSpec) -> Iterator[Fault]:
     for index, name in enumerate(spec.networks):
         if name in _NOT_FOR_SERVICES:
             yield Fault(_NOT_FOR_SERVICES[name], f"Networks[{index}]")
+    if spec.endpoint_mode == "dnsrr" and any(port.mode == "ingress" for port in spec.ports):
+        yield Fault("dnsrr can't be combined with the routing mesh; set Mode to host for all Ports", "EndpointMode")
     if "host" in spec.networks:
         for index, port in enumerate(spec.ports):
             if port.mode == "ingress":
@@ -131,9 +130,6 @@ def _constraints(constraints: Iterable[str]) -> Iterator[Fault]:
             )
 
 
-# --- Holds for stored specs
-
-
 # --- Unsupported fields
 
 
@@ -142,12 +138,45 @@ def swarm_refusal(spec: WorkloadSpec) -> str:
     asked = {
         "Privileged: Swarm mode has no privileged containers": spec.privileged,
         "Devices: Swarm mode gives no devices to containers": bool(spec.devices),
-        "Restart.MaxAttempts: Swarm mode does not tell when it gives up a job": spec.restart.once
+        "Restart.MaxAttempts: Swarm mode does not tell when it gives up a job": spec.restart.policy == "never"
         and spec.restart.attempts_max > 1,
         "GPUs: Swarm mode takes no requests for GPUs": spec.gpus is not None,
+        "Ports.HostIP: Swarm mode publishes ports on all addresses": any(port.host_ip for port in spec.ports),
+        "ShmSize: Swarm mode needs a tmpfs mount at /dev/shm instead": bool(spec.shm_size),
+        "SecurityOptions: Swarm mode takes no security options": bool(spec.security_options),
+        "PidMode: Swarm mode does not share process namespaces": spec.pid_mode is not None,
+        "IpcMode: Swarm mode does not share IPC namespaces": spec.ipc_mode is not None,
     }
     return "; ".join(
         f"{told}; run it on plain Engines, or leave the field out" for told, is_asked in asked.items() if is_asked
+    )
+
+
+_DOCKER_BY_API = {42: "23", 44: "25", 45: "26", 46: "27", 48: "28"}
+"""The first Docker release with each minor version of the Engine API."""
+
+
+def newer_fields(spec: WorkloadSpec, *, swarm: bool) -> dict[str, int]:
+    """The spec's fields that Docker 20.10 lacks, each with the minor API version that it needs."""
+    types = {mount.type for mount in spec.mounts}
+    fields = (
+        ("Mounts.Type cluster", 42, swarm and "cluster" in types),
+        ("HealthCheck.StartInterval", 44, spec.health_check and spec.health_check.start_interval_s),
+        ("Mounts.Subpath", 45, any(mount.subpath for mount in spec.mounts)),
+        ("OomScoreAdj", 46, swarm and spec.oom_score_adj),
+        ("Mounts.Type image", 48, "image" in types),
+    )
+    return {field: minor for field, minor, is_used in fields if is_used}
+
+
+def version_refusal(spec: WorkloadSpec, engine: str, api_version: str, *, swarm: bool = False) -> str:
+    """One sentence for each field that is newer than the engine. The engine would drop it without an error."""
+    minor = api_version.partition(".")[2]
+    return "; ".join(
+        f"{field}: needs Docker {_DOCKER_BY_API[needed]} (API 1.{needed}); "
+        f"leave it out, or upgrade {engine} (API {api_version})"
+        for field, needed in newer_fields(spec, swarm=swarm).items()
+        if not minor.isdecimal() or int(minor) < needed
     )
 
 

@@ -375,6 +375,8 @@ def _of_one(spec: WorkloadSpec) -> str:
 
 
 def _of_many(spec: WorkloadSpec) -> str:
+    if spec.updating.parallelism == 0:
+        return "all replicas are replaced at once"
     number, wait_s = at_once(spec), spec.updating.min_ready_s or pause_s(spec)
     many, one = ("replicas are", "ones") if number > 1 else ("replica is", "one")
     later = f", the next {one} {wait_s:g} s later" if wait_s else ""

@@ -1,16 +1,32 @@
 """Renders a workload as a Swarm service spec, and compares it with the live service."""
 
+import copy
 import hashlib
 import json
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from enum import IntEnum
+from operator import itemgetter
 
 from skep.model import placeholders
 from skep.model.engine import ARCHITECTURES, architecture
-from skep.model.json import Json, JsonObject, object_at, value_at
-from skep.model.spec import FileRef, HealthCheck, Mount, Port, Resources, Restart, Rolling, WorkloadSpec, share
+from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.spec import (
+    Dns,
+    FileRef,
+    HealthCheck,
+    Logging,
+    Mount,
+    NetworkAttachment,
+    Pairs,
+    Port,
+    Resources,
+    Restart,
+    Rolling,
+    WorkloadSpec,
+    share,
+)
 from skep.planner.constraints import ARCHITECTURE_KEY, constraint_parts
 
 STATE_LABEL = "swarm.cluster.state"
@@ -24,6 +40,29 @@ WORKLOAD_LABEL = "skep.workload"
 FINGERPRINT_LABEL = "skep.fingerprint"
 LABELS_LABEL = "skep.labels"
 """Lists the labels that came from the spec, so that skep can remove them when the spec drops them."""
+
+FIELDS_LABEL = "skep.fields"
+"""Lists the optional fields that came from the spec, so that skep can remove them when the spec drops them."""
+
+_OPTIONAL_FIELDS = {
+    "TaskTemplate": ("LogDriver",),
+    "TaskTemplate.ContainerSpec": (
+        *("Hostname", "Dir", "Groups", "Init", "ReadOnly", "TTY", "OpenStdin", "StopSignal", "CapabilityAdd"),
+        *("CapabilityDrop", "Ulimits", "Sysctls", "OomScoreAdj", "DNSConfig", "Hosts", "Isolation", "Privileges"),
+    ),
+    "TaskTemplate.ContainerSpec.Healthcheck": ("StartInterval",),
+    "TaskTemplate.ContainerSpec.Mounts": ("VolumeOptions", "BindOptions", "TmpfsOptions", "ImageOptions"),
+    "TaskTemplate.Networks": ("Aliases", "DriverOpts"),
+    "TaskTemplate.Placement": ("Preferences", "MaxReplicas"),
+    "TaskTemplate.Resources.Reservations": ("GenericResources",),
+    "TaskTemplate.RestartPolicy": ("Delay",),
+    "EndpointSpec": ("Mode",),
+}
+"""Fields that are rendered only if the spec sets them, by parent. Otherwise, a live value in one is not drift."""
+
+OPTION_MAPS = ("Sysctls", "Options", "DriverOpts")
+"""Maps that are compared and replaced as a whole. An empty value in them is significant."""
+_OPTION_PATHS = tuple(f".{name}" for name in OPTION_MAPS)
 
 FORMAT_LABEL = "skep.format"
 """The format that a service or container was written in; there was no such label before format 2."""
@@ -83,27 +122,82 @@ def render(spec: WorkloadSpec, image: str, controller: str, names: Names, format
     template: dict[str, Json] = {
         "ContainerSpec": _container(spec, image, names, format),
         "Resources": _resources(spec.resources),
-        "Placement": {"Constraints": list(_swarm_constraints(spec.constraints) if format >= 2 else spec.constraints)},
-        "Networks": [{"Target": names.networks[n]} for n in spec.networks],
+        "Placement": {
+            "Constraints": list(_swarm_constraints(spec.constraints) if format >= 2 else spec.constraints),
+            **if_set(
+                Preferences=[{"Spread": {"SpreadDescriptor": label}} for label in spec.spread],
+                MaxReplicas=spec.max_per_node,
+            ),
+        },
+        "Networks": [
+            {"Target": names.networks[one.name], **if_set(Aliases=list(one.aliases), DriverOpts=dict(one.options))}
+            for one in attachments_of(spec)
+        ],
     }
     if spec.restart != Restart():
         template["RestartPolicy"] = _restart_policy(spec.restart)
+    if spec.logging != Logging():
+        template["LogDriver"] = {"Name": spec.logging.driver, "Options": dict(spec.logging.options)}
+    endpoint: dict[str, Json] = {"Ports": [_port(p) for p in spec.ports]}
+    if spec.endpoint_mode != "vip":
+        endpoint["Mode"] = spec.endpoint_mode
+    optional = _optional_fields({"TaskTemplate": template, "EndpointSpec": endpoint})
+    fields = ",".join(name for name, parent, key in optional if key in parent)
     return {
         "Name": spec.name,
         "Labels": {
-            **dict(spec.labels),
+            **dict(spec.labels + spec.service_labels),
             STATE_LABEL: spec.name,
             CONTROLLER_LABEL: controller,
             WORKLOAD_LABEL: spec.name,
-            LABELS_LABEL: ",".join(sorted(name for name, _ in spec.labels)),
+            LABELS_LABEL: ",".join(sorted(dict(spec.labels + spec.service_labels + spec.container_labels))),
+            **({FIELDS_LABEL: fields} if fields else {}),
             **format_label(format),
         },
         "TaskTemplate": template,
         "Mode": {"Global": {}} if spec.mode == "global" else {"Replicated": {"Replicas": spec.count}},
         "UpdateConfig": update_config(spec, format),
         "RollbackConfig": rollback_config(spec, format),
-        "EndpointSpec": {"Ports": [_port(p) for p in spec.ports]},
+        "EndpointSpec": endpoint,
     }
+
+
+def if_set(**fields: Json) -> dict[str, Json]:
+    """The fields that are not empty."""
+    return {name: value for name, value in fields.items() if value}
+
+
+def attachments_of(spec: WorkloadSpec) -> list[NetworkAttachment]:
+    """An attachment for each of the workload's networks, in order."""
+    given = {one.name: one for one in spec.attachments}
+    return [given.get(name) or NetworkAttachment(name) for name in spec.networks]
+
+
+def config_names(spec: WorkloadSpec) -> list[str]:
+    """The configs that the service refers to: its files and its credential spec."""
+    return [name for name in (*(ref.source for ref in spec.configs), spec.credential_spec.config) if name]
+
+
+def _optional_fields(service: JsonObject) -> Iterator[tuple[str, dict[str, Json], str]]:
+    """Each place for an optional field: its name in FIELDS_LABEL, the object that holds it, and its key there."""
+    for path, keys in _OPTIONAL_FIELDS.items():
+        found = value_at(service, *path.split("."))
+        for parent in list_at(found) or [found]:
+            if isinstance(parent, dict) and parent:
+                item = f"[{parent['Target']}]".replace(",", "%2C") if "Target" in parent else ""
+                yield from ((key + item, parent, key) for key in keys)
+
+
+def with_removals(ours: JsonObject, live: JsonObject) -> JsonObject:
+    """Add a null for each optional field that an earlier spec set and `ours` leaves out, so that it counts as drift."""
+    earlier = value_at(live, "Labels", FIELDS_LABEL)
+    if not earlier or earlier == value_at(ours, "Labels", FIELDS_LABEL):
+        return ours
+    ours, names = copy.deepcopy(ours), str(earlier).split(",")
+    for name, parent, key in _optional_fields(ours):
+        if name in names:
+            parent.setdefault(key, None)
+    return ours
 
 
 def format_label(format: int) -> dict[str, Json]:
@@ -160,15 +254,33 @@ def update_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]:
         config["Monitor"] = round(monitor_s(spec) * NANOSECONDS)
     elif format >= 2 and pause_s(spec):
         config["Delay"] = round(pause_s(spec) * NANOSECONDS)
-    return config
+    if spec.updating.parallelism is not None:
+        config["Parallelism"] = spec.updating.parallelism
+    waits = {"Delay": spec.updating.delay_s, "Monitor": spec.updating.monitor_s}
+    return config | {name: round(wait_s * NANOSECONDS) for name, wait_s in waits.items() if wait_s}
 
 
 def rollback_config(spec: WorkloadSpec, format: int = FORMAT) -> dict[str, Json]:
-    """Like `update_config`, but without the default delay. A failed rollback pauses (W47)."""
+    """Translate Rollback. The default is `update_config` without its default delay, and pauses on failure (W47)."""
+    if spec.rollback:
+        return update_config(rolling_back(spec), format)
     config = update_config(spec, format)
-    if not spec.updating.min_ready_s:
+    if not (spec.updating.min_ready_s or spec.updating.delay_s):
         config.pop("Delay", None)
     return config | ({"FailureAction": "pause"} if config["FailureAction"] == "rollback" else {})
+
+
+def rolling_back(spec: WorkloadSpec) -> WorkloadSpec:
+    """The spec with its Rollback settings, if any, in place of Updating."""
+    if spec.rollback is None:
+        return spec
+    return replace(
+        spec, updating=Rolling(progress_deadline_s=spec.updating.progress_deadline_s, **asdict(spec.rollback))
+    )
+
+
+def _has_fixed_batches(updating: Rolling) -> bool:
+    return updating.parallelism is not None or updating.order is not None
 
 
 def at_once(spec: WorkloadSpec) -> int:
@@ -179,19 +291,21 @@ def at_once(spec: WorkloadSpec) -> int:
     """
     surge, unavailable = _rollout_limits(spec)
     may_fail = max(1, unavailable)
-    is_asked_for = bool(spec.updating.max_surge) and has_health_check(spec)
+    is_asked_for = _has_fixed_batches(spec.updating) or (bool(spec.updating.max_surge) and has_health_check(spec))
     return surge if surge and (is_asked_for or surge < may_fail) else may_fail
 
 
 def pause_s(spec: WorkloadSpec) -> float:
-    """The default delay between batches without a health check or MinReady. It gives a bad release time to fail."""
+    """The delay between batches without MinReady. Without a health check, the default lets a bad release fail."""
+    if spec.updating.delay_s is not None or _has_fixed_batches(spec.updating):
+        return spec.updating.delay_s or 0.0
     is_blind = spec.updating.min_ready_s is None and not has_health_check(spec) and not spec.restart.once
     return MONITOR_S if is_blind and (spec.mode == "global" or spec.count > at_once(spec)) else 0.0
 
 
 def monitor_s(spec: WorkloadSpec) -> float:
     """How long a new replica must run before it counts as a success."""
-    return max(MONITOR_S, spec.updating.min_ready_s or 0.0)
+    return spec.updating.monitor_s or max(MONITOR_S, spec.updating.min_ready_s or 0.0)
 
 
 def tolerates_failures(updating: Rolling) -> bool:
@@ -234,15 +348,25 @@ def writes_to_data(spec: WorkloadSpec) -> bool:
 
 
 def updating_of(spec: WorkloadSpec) -> Rolling:
-    """The spec's Updating. MaxSurge defaults to 0 if a replica cannot run beside its replacement."""
+    """The spec's Updating, with Parallelism and Order translated into MaxSurge and MaxUnavailable.
+
+    MaxSurge defaults to 0 if a replica cannot run beside its replacement.
+    """
+    if _has_fixed_batches(spec.updating):
+        batch = 1 if spec.updating.parallelism is None else spec.updating.parallelism or "100%"
+        surge, unavailable = (batch, 0) if spec.updating.order == "start-first" else (0, batch)
+        return replace(spec.updating, max_surge=surge, max_unavailable=unavailable)
     is_unasked = spec.updating.max_surge is None and bool(clash_of(spec))
     return replace(spec.updating, max_surge=0) if is_unasked else spec.updating
 
 
 def _rollout_limits(spec: WorkloadSpec, format: int = FORMAT) -> tuple[int, int]:
-    """MaxSurge and MaxUnavailable as numbers. Global services never surge; fixed host ports do only on request."""
+    """MaxSurge and MaxUnavailable as numbers. Services with a limit for each node surge only on request."""
+    if _has_fixed_batches(spec.updating):
+        batches, size = updating_of(spec), max(1, spec.count)
+        return surge_of(batches, size), unavailable_of(batches, size)
     updating = updating_of(spec) if format >= 2 else spec.updating
-    on_hosts = any(p.published and p.mode == "host" for p in spec.ports)
+    on_hosts = spec.max_per_node or any(p.published and p.mode == "host" for p in spec.ports)
     if spec.mode == "global" or (on_hosts and updating.max_surge is None):
         return 0, unavailable_of(updating, spec.count)
     return surge_of(updating, spec.count), unavailable_of(updating, spec.count)
@@ -261,27 +385,90 @@ def unavailable_of(updating: Rolling, size: int) -> int:
 
 
 def _container(spec: WorkloadSpec, image: str, names: Names, format: int) -> dict[str, Json]:
-    text = placeholders.for_swarm if format >= 2 else str
+    text = placeholders.for_swarm if format >= 2 and not spec.go_templates else str
     container: dict[str, Json] = {
         "Image": image,
-        "Labels": {**dict(spec.labels), STATE_LABEL: spec.name},
+        "Labels": {**dict(spec.labels + spec.container_labels), STATE_LABEL: spec.name},
         "Command": list(spec.command),
         "Args": list(spec.args),
-        "Env": [f"{name}={text(value)}" for name, value in spec.env],
+        "Env": [*(f"{name}={text(value)}" for name, value in spec.env), *spec.unset_env],
         "User": spec.user,
         "Mounts": [_mount(m, text) for m in spec.mounts],
         "Healthcheck": health_check(spec.health_check) if spec.health_check else {},
         "Secrets": [_file_ref(r, "Secret", names.secrets) for r in spec.secrets],
         "Configs": [_file_ref(r, "Config", names.configs) for r in spec.configs],
+        **if_set(Hostname=text(spec.hostname)),
+        **_runtime_options(spec),
     }
+    account = spec.credential_spec
+    config_id = names.configs[account.config] if account.config else ""
+    if config_id or account.file or account.registry:
+        container["Privileges"] = {
+            "CredentialSpec": {"Config": config_id, "File": account.file, "Registry": account.registry}
+        }
+    if config_id:
+        reference: Json = {"ConfigID": config_id, "ConfigName": account.config, "Runtime": {}}
+        container["Configs"] = [*list_at(container, "Configs"), reference]
     if spec.stop_grace_s is not None:
         container["StopGracePeriod"] = _grace(spec.stop_grace_s, format)
     return container
 
 
+def _runtime_options(spec: WorkloadSpec) -> dict[str, Json]:
+    dns = {"Nameservers": list(spec.dns.servers), "Search": list(spec.dns.search), "Options": list(spec.dns.options)}
+    return shared_options(spec) | if_set(
+        Dir=spec.working_dir,
+        Groups=list(spec.groups),
+        ReadOnly=spec.read_only,
+        TTY=spec.tty,
+        OpenStdin=spec.stdin,
+        StopSignal=spec.stop_signal,
+        CapabilityAdd=list(spec.capabilities.add),
+        CapabilityDrop=list(spec.capabilities.drop),
+        DNSConfig=None if spec.dns == Dns() else dns,
+        Hosts=[f"{host.ip} {host.name}" for host in spec.extra_hosts],
+    )
+
+
+def shared_options(spec: WorkloadSpec) -> dict[str, Json]:
+    """The options that have the same form in a service's ContainerSpec and a container's HostConfig."""
+    options = if_set(
+        Ulimits=[
+            {"Name": name, "Soft": limit.soft, "Hard": limit.hard}
+            for name, limit in sorted(spec.ulimits, key=itemgetter(0))
+        ],
+        Sysctls=dict(spec.sysctls),
+        OomScoreAdj=spec.oom_score_adj,
+        Isolation=None if spec.isolation == "default" else spec.isolation,
+    )
+    return options if spec.init is None else {**options, "Init": spec.init}
+
+
 def _mount(mount: Mount, text: Callable[[str], str]) -> JsonObject:
     where: JsonObject = {"Type": mount.type, "Source": text(mount.source), "Target": text(mount.target)}
-    return {**where, "ReadOnly": mount.read_only}
+    return {**where, "ReadOnly": mount.read_only, **mount_options(mount, text)}
+
+
+def mount_options(mount: Mount, text: Callable[[str], str] = str) -> dict[str, Json]:
+    """The options of a mount's type, for services and containers. `text` escapes values that may have placeholders."""
+
+    def values(pairs: Pairs) -> JsonObject:
+        return {name: text(value) for name, value in pairs}
+
+    driver: Json = {"Name": mount.driver, "Options": values(mount.options)} if mount.driver or mount.options else None
+    by_type: dict[str, JsonObject] = {
+        "volume": {
+            "NoCopy": mount.no_copy,
+            "Labels": values(mount.labels),
+            "DriverConfig": driver,
+            "Subpath": mount.subpath,
+        },
+        "bind": {"Propagation": mount.propagation},
+        "tmpfs": {"SizeBytes": mount.size, "Mode": mount.mode},
+        "image": {"Subpath": mount.subpath},
+    }
+    options = by_type.get(mount.type, {})
+    return {f"{mount.type.capitalize()}Options": options} if any(options.values()) else {}
 
 
 def _grace(grace_s: float, format: int) -> int:
@@ -293,13 +480,16 @@ def _grace(grace_s: float, format: int) -> int:
 
 def _restart_policy(restart: Restart) -> JsonObject:
     """Swarm counts the attempts itself. Unset fields use its defaults (W38)."""
-    if restart.once:
+    if restart.policy in ("never", "none"):
         return {"Condition": "none"}
-    return {
-        "Condition": "any",
+    policy: dict[str, Json] = {
+        "Condition": "on-failure" if restart.may_complete else "any",
         "MaxAttempts": restart.attempts_max,
-        "Window": round(restart.window_s * NANOSECONDS),
+        "Window": 0 if restart.once or math.isinf(restart.window_s) else round(restart.window_s * NANOSECONDS),
     }
+    if restart.delay_s is not None:
+        policy["Delay"] = round(restart.delay_s * NANOSECONDS) or Zero.MEANT
+    return policy
 
 
 def health_check(check: HealthCheck) -> JsonObject:
@@ -310,6 +500,7 @@ def health_check(check: HealthCheck) -> JsonObject:
         "Timeout": round(check.timeout_s * NANOSECONDS),
         "Retries": check.retries,
         "StartPeriod": round(check.start_period_s * NANOSECONDS),
+        **if_set(StartInterval=round(check.start_interval_s * NANOSECONDS)),
     }
 
 
@@ -319,6 +510,7 @@ def _file_ref(ref: FileRef, kind: str, ids: Mapping[str, str]) -> JsonObject:
 
 
 def _resources(resources: Resources) -> JsonObject:
+    generic: Json = [{"DiscreteResourceSpec": {"Kind": kind, "Value": n}} for kind, n in resources.reserve_generic]
     return {
         "Limits": {
             "NanoCPUs": resources.limit_nano_cpus,
@@ -328,6 +520,7 @@ def _resources(resources: Resources) -> JsonObject:
         "Reservations": {
             "NanoCPUs": resources.reserve_nano_cpus,
             "MemoryBytes": resources.reserve_memory_bytes,
+            **if_set(GenericResources=generic),
         },
     }
 
@@ -341,11 +534,17 @@ def _port(port: Port) -> JsonObject:
     }
 
 
+_SIGNIFICANT: tuple[tuple[str, Json], ...] = (("Init", False), ("Runtime", {}))
+"""Empty values that differ from an absent field."""
+
+
 def pruned(value: Json) -> Json:
     """Remove empty, zero and false values, as the engine does. Keeps a replica count of 0 and empty labels."""
     if isinstance(value, Mapping):
-        kept = {k: v if k == "Labels" else pruned(v) for k, v in value.items()}
-        return {k: v for k, v in kept.items() if not is_empty(v) or k in ("Replicas", "Global")}
+        kept = {k: v if k == "Labels" or k in OPTION_MAPS else pruned(v) for k, v in value.items()}
+        return {
+            k: v for k, v in kept.items() if not is_empty(v) or k in ("Replicas", "Global") or (k, v) in _SIGNIFICANT
+        }
     if isinstance(value, Sequence) and not isinstance(value, str):
         return [pruned(v) for v in value]
     return value
@@ -365,7 +564,7 @@ def drift(ours: Json, live: Json, path: str = "") -> tuple[str, ...]:
     """
     if is_empty(ours) and is_empty(live):
         return ()
-    if isinstance(ours, Mapping):
+    if isinstance(ours, Mapping) and not path.endswith(_OPTION_PATHS):
         theirs = live if isinstance(live, Mapping) else {}
         inner = (drift(v, theirs.get(k), f"{path}.{k}" if path else k) for k, v in ours.items())
         found = tuple(p for paths in inner for p in paths)
@@ -386,7 +585,7 @@ def changes(ours: JsonObject, live: JsonObject) -> tuple[str, ...]:
         *((*container, "Labels", name) for name in labels),
     )
     dropped = (p for p in optional if value_at(ours, *p) in (None, {}) and value_at(live, *p) not in (None, {}))
-    return (*drift(ours, live), *map(".".join, dropped))
+    return (*drift(with_removals(ours, live), live), *map(".".join, dropped))
 
 
 _SPEC_NAMES = {
@@ -406,6 +605,23 @@ _SPEC_NAMES = {
     "RestartPolicy.Condition": "Restart.Policy",
     "RestartPolicy.MaxAttempts": "Restart.MaxAttempts",
     "RestartPolicy.Window": "Restart.Window",
+    "RestartPolicy.Delay": "Restart.Delay",
+    "EndpointSpec.Mode": "EndpointMode",
+    "Placement.Preferences": "Spread",
+    "Placement.MaxReplicas": "MaxPerNode",
+    "Resources.Reservations.GenericResources": "Resources.Reservations.Generic",
+    "Dir": "WorkingDir",
+    "OpenStdin": "Stdin",
+    "CapabilityAdd": "Capabilities.Add",
+    "CapabilityDrop": "Capabilities.Drop",
+    "Hosts": "ExtraHosts",
+    "DNSConfig": "DNS",
+    "DNSConfig.Nameservers": "DNS.Servers",
+    "DNSConfig.Search": "DNS.Search",
+    "DNSConfig.Options": "DNS.Options",
+    "LogDriver": "Logging",
+    "LogDriver.Name": "Logging.Driver",
+    "LogDriver.Options": "Logging.Options",
 }
 """The fields that a workload spec names differently from Docker."""
 
@@ -424,6 +640,8 @@ def _spec_field(path: str) -> str:
     section, dot, rest = path.partition(".")
     if section in ("UpdateConfig", "RollbackConfig"):
         return "Updating"
+    if path.startswith("Privileges.CredentialSpec"):
+        return rest
     return f"HealthCheck{dot}{rest}" if section == "Healthcheck" else _SPEC_NAMES.get(path, path)
 
 
@@ -470,6 +688,7 @@ def merged_labels(live: Json, ours: Json) -> dict[str, Json]:
     for name in earlier.split(",") if isinstance(earlier, str) else ():
         theirs.pop(name, None)
     theirs.pop(LABELS_LABEL, None)
+    theirs.pop(FIELDS_LABEL, None)
     assert isinstance(ours, Mapping)
     return {**theirs, **ours}
 
