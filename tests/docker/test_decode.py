@@ -85,10 +85,10 @@ def test_errors_never_hold_a_join_token() -> None:
     [
         ("1.41", "1.12", "1.41"),
         ("1.45", "1.24", "1.45"),
-        ("1.52", "1.40", "1.46"),
-        ("1.55", "1.44", "1.46"),
-        ("1.55", "1.46", "1.46"),
-        ("1.100", "", "1.46"),
+        ("1.52", "1.40", "1.48"),
+        ("1.55", "1.44", "1.48"),
+        ("1.55", "1.48", "1.48"),
+        ("1.100", "", "1.48"),
     ],
 )
 def test_the_lower_of_both_versions_is_spoken(server: str, least: str, chosen: str) -> None:
@@ -104,7 +104,7 @@ def test_a_classic_swarm_manager_is_spoken_to_as_it_speaks() -> None:
     ("answer", "told"),
     [
         (VersionAnswer("1.40", "19.03.15"), r"supports API 1\.40.*upgrade it"),
-        (VersionAnswer("1.60", "31.0.0", "1.47"), r"below 1\.47.*1\.46 at most: upgrade skep"),
+        (VersionAnswer("1.60", "31.0.0", "1.49"), r"below 1\.49.*1\.48 at most: upgrade skep"),
     ],
 )
 def test_an_engine_that_is_too_old_or_too_new_is_refused_with_what_to_do(answer: VersionAnswer, told: str) -> None:

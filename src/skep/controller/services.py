@@ -37,7 +37,7 @@ from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, is_halted, 
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record, Role
 from skep.planner import service_adoption, service_spec
-from skep.planner.docker_limits import swarm_refusal
+from skep.planner.docker_limits import newer_fields, swarm_refusal, version_refusal
 from skep.planner.members import lasting_s
 from skep.planner.service_spec import (
     DOUBLED,
@@ -305,7 +305,7 @@ class ServiceBackend:
             platforms=record.platforms,
         )
         workload = replace(workload, last_complete=await self._last_complete(document, record, workload))
-        refusal = "" if document.removed else swarm_refusal(spec)
+        refusal = "" if document.removed else swarm_refusal(spec) or await _version_refusal(workload)
         desired = replace(desired, fingerprint=self._fingerprint(workload.rendered, refusal))
         actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers, self._keep_log)
         return Prepared(record, desired, actuator, missing, refusal)
@@ -849,8 +849,16 @@ def without_drains(service: Service) -> Service:
     return replace(service, spec=returned(service.spec, nodes_left(service.spec)))
 
 
+async def _version_refusal(workload: Workload) -> str:
+    """The fields for which the Swarm is too old. The manager is asked only if the spec has a newer field."""
+    if workload.engine is None or not newer_fields(workload.spec, swarm=True):
+        return ""
+    info = await workload.engine.info()
+    return version_refusal(workload.spec, f"cluster {workload.cluster}", info.api_version, swarm=True)
+
+
 async def _names_of(spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:
-    secrets, configs = ([ref.source for ref in refs] for refs in (spec.secrets, spec.configs))
+    secrets, configs = [ref.source for ref in spec.secrets], service_spec.config_names(spec)
     return await look_up_names(engine, secrets, configs, spec.networks)
 
 

@@ -27,8 +27,8 @@ from skep.model.json import JsonObject
 
 API_MIN = (1, 41)
 """Docker Engine 20.10, the oldest that is tested."""
-API_TESTED = (1, 46)
-"""Docker Engine 27.0, the first to keep a service's `oom_score_adj`. Newer engines are called with this version."""
+API_TESTED = (1, 48)
+"""Docker Engine 28.0, the first to mount images. Newer engines are called with this version."""
 
 
 class VersionAnswer(Struct, rename="pascal"):
