@@ -43,6 +43,10 @@ class Gate:
         self.dead.set()
         self._open.set()
 
+    def crash_in(self, acts: int) -> None:
+        """Die just before this many more acts are reached."""
+        self._crash_at = self.acts + acts
+
     def disarm(self) -> None:
         self._crash_at = 0
 

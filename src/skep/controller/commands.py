@@ -5,7 +5,7 @@ for the reconciler to carry the change out.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import structlog
 
@@ -14,14 +14,16 @@ from skep.controller.clusters import Place, Topology
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
+from skep.controller.stacks.history import current_deploy, restored, rollback_target
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
-from skep.model.state import Record, Role
+from skep.model.state import Deploy, Record, Role
 from skep.model.views import PLAIN, ApplyOptions, ChangeView
 from skep.planner.messages import explain_field
 from skep.ports import Clock
 from skep.specs.canonical import hidden_faults, to_json
 from skep.specs.parse import ParsedSpec, SourceFile, parse, read, require_one
+from skep.specs.validation import COUNT_MAX
 from skep.store.documents import SpecDocument, spec_of
 
 log = structlog.get_logger()
@@ -31,6 +33,26 @@ WRITE_ATTEMPTS = 10
 
 RESOLVED_AGAIN = "image resolved again"
 """Added to the reason of a revision created with `--resolve`."""
+
+_INSTEAD = {
+    "apply": "Change the stack file, and run `skep stack deploy -c FILE {stack}`",
+    "delete": "Remove it from the stack file and deploy with --prune, or run `skep stack rm {stack}`",
+    "roll back": "Run `skep stack rollback {stack}`",
+    "free": "Run `skep stack free {stack}`",
+}
+"""The advice for each command that a stack's workload refuses."""
+
+RedeployReasons = Callable[[StackSpec], Awaitable[Sequence[str]]]
+"""Returns the reasons to deploy a stack again although its spec is unchanged."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Update:
+    """The next revision of an existing object."""
+
+    spec: Spec
+    author: Author
+    deploy: Deploy | None = None
 
 
 class Commands:
@@ -55,10 +77,12 @@ class Commands:
         safety: SafetyCheck,
         conflicts: ConflictCheck,
         predictor: EffectPredictor,
+        redeploy_reasons: RedeployReasons | None = None,
     ) -> None:
         self._catalog, self._topology, self._validator, self._safety = catalog, topology, validator, safety
         self._event_log, self._clock, self._uid, self._wake = event_log, clock, uid, wake
         self._awaits_apply, self._conflicts, self._predictor = awaits_apply, conflicts, predictor
+        self._redeploy_reasons = redeploy_reasons
 
     async def read(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[ParsedSpec, ...]:
         """Parse and validate the files, and check them against existing objects.
@@ -72,9 +96,17 @@ class Commands:
         if not parsed:
             raise InvalidError([Fault("contains no group or workload", file=f.name) for f in files])
         specs = [p.spec for p in parsed]
+        await self._refuse_owned("apply", [spec.key for spec in specs])
         await self._conflicts.refuse(specs)
         await self._safety.refuse(specs)
         return parsed
+
+    async def _refuse_owned(self, command: str, keys: Collection[Key]) -> None:
+        """Raise RefusedError if one of the keys is the workload of a stack."""
+        for key in keys:
+            if (document := await self._catalog.get(key)) and (owner := document.owner):
+                advice = _INSTEAD[command].format(stack=owner.stack)
+                raise RefusedError(f"cannot {command} {key}: it is a service of stack {owner.stack}. {advice}")
 
     async def apply(
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
@@ -113,15 +145,26 @@ class Commands:
         again: bool = False,
         resolve: bool = False,
         only: int | None = None,
+        deploy: Deploy | None = None,
     ) -> ChangeView:
         """Store a checked spec and describe the change. `only` is the generation that the object must be at."""
         text, again = to_json(spec), again or self._awaits_apply(spec.key)
+        if isinstance(spec, StackSpec) and self._redeploy_reasons and not (again or resolve):
+            again = bool(await self._redeploy_reasons(spec))
         for _ in range(WRITE_ATTEMPTS):
             before = await self._catalog.get(spec.key)
             earlier = before or await self._catalog.before(spec.key)
             try:
                 after = await self._catalog.write(
-                    spec.key, text, author, uid=self._uid(), adopt=adopt, again=again, resolve=resolve, only=only
+                    spec.key,
+                    text,
+                    author,
+                    uid=self._uid(),
+                    adopt=adopt,
+                    again=again,
+                    resolve=resolve,
+                    only=only,
+                    deploy=deploy,
                 )
             except OtherGenerationError:
                 raise
@@ -171,8 +214,12 @@ class Commands:
     async def _remove(
         self, keys: set[Key], author: Author, cascade: bool, *, again: bool = False
     ) -> tuple[ChangeView, ...]:
-        """Mark the objects for deletion, workloads first. Refuses if they have dependants, unless `cascade` is set."""
-        places = self._topology.places(await self._catalog.list())
+        """Mark the objects for deletion, workloads first. Refuses if they have dependants, unless `cascade` is set.
+
+        A stack deletes its own workloads.
+        """
+        await self._refuse_owned("delete", sorted(keys))
+        places = self._topology.places([d for d in await self._catalog.list() if d.owner is None])
         dependants = _dependants(keys, places)
         if dependants and not cascade:
             names = ", ".join(str(p.key) for p in dependants)
@@ -205,6 +252,7 @@ class Commands:
         This also cancels a deletion. Otherwise a missing cluster, or a machine that cannot be drained or destroyed,
         would block the deletion forever.
         """
+        await self._refuse_owned("free", [key])
         document = await self._catalog.require(key)
         await self._require_generation(key, if_generation)
         if not await self._catalog.free(document):
@@ -215,7 +263,7 @@ class Commands:
     async def _update(
         self,
         key: Key,
-        step: Callable[[SpecDocument], Awaitable[tuple[Spec, Author]]],
+        step: Callable[[SpecDocument], Awaitable[_Update]],
         if_generation: int | None = None,
         *,
         again: bool = False,
@@ -226,9 +274,16 @@ class Commands:
             if document.removed:
                 raise RefusedError(f"{key} is being deleted")
             await self._require_generation(key, if_generation)
-            spec, author = await step(document)
+            update = await step(document)
             try:
-                return await self._store(spec, author, document.adopt, again=again, only=document.generation)
+                return await self._store(
+                    update.spec,
+                    update.author,
+                    document.adopt,
+                    again=again,
+                    only=document.generation,
+                    deploy=update.deploy,
+                )
             except OtherGenerationError:
                 continue
         raise _changed_too_often(key)
@@ -236,8 +291,10 @@ class Commands:
     async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
         """Store the same spec as a new generation, which resets the back-off (W38)."""
 
-        async def same(document: SpecDocument) -> tuple[Spec, Author]:
-            return spec_of(document.spec), self._author(who, why)
+        async def same(document: SpecDocument) -> _Update:
+            last = current_deploy(document)
+            rollback = replace(last, succeeded=False) if last.restores else None
+            return _Update(spec_of(document.spec), self._author(who, why), rollback)
 
         return await self._update(key, same, again=True)
 
@@ -246,10 +303,13 @@ class Commands:
     ) -> ChangeView:
         """Change only the count. Raises RefusedError for global workloads and groups with logical IDs."""
 
-        async def scaled(document: SpecDocument) -> tuple[Spec, Author]:
+        async def scaled(document: SpecDocument) -> _Update:
             spec = _scaled(spec_of(document.spec), count)
-            await self._validator.check(parse([SourceFile("scale", to_json(spec).decode())]))
-            return spec, self._author(who, why)
+            if document.owner is None:
+                await self._validator.check(parse([SourceFile("scale", to_json(spec).decode())]))
+            elif not 0 <= count <= COUNT_MAX:
+                raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
+            return _Update(spec, self._author(who, why))
 
         return await self._update(key, scaled, if_generation)
 
@@ -265,18 +325,25 @@ class Commands:
         """Store the template of revision `to` as a new generation, keeping the current count (W48).
 
         The default is the latest different template that was `complete` and was not rolled back automatically. The
-        result passes the same checks as an apply.
+        result passes the same checks as an apply. A stack returns to the counts and images of that revision.
         """
 
-        async def rolled_back(document: SpecDocument) -> tuple[Spec, Author]:
+        async def rolled_back(document: SpecDocument) -> _Update:
             revision = revision_to(document, to, complete)
             spec = sized_like(spec_of(revision.spec), spec_of(document.spec))
             checked = parse([SourceFile(f"generation {revision.generation}", to_json(spec).decode())])
             await self._validator.check(checked)
             await self._conflicts.refuse([spec])
             await self._safety.refuse([spec])
-            return spec, self._author(who, why or f"rollback to generation {revision.generation}")
+            return _Update(spec, self._author(who, why or f"rollback to generation {revision.generation}"))
 
+        async def stack_rolled_back(document: SpecDocument) -> _Update:
+            spec, deploy = restored(rollback_target(document, to))
+            return _Update(spec, self._author(who, why or f"rollback to generation {deploy.restores}"), deploy)
+
+        if key.kind is Kind.STACK:
+            return await self._update(key, stack_rolled_back, if_generation, again=True)
+        await self._refuse_owned("roll back", [key])
         return await self._update(key, rolled_back, if_generation)
 
     async def pause(self, key: Key, record: Record, who: str, why: str = "") -> ChangeView:

@@ -42,17 +42,19 @@ from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
 from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
 from skep.controller.stack_services import ClientLogins, StackServices
+from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
+from skep.controller.stacks.reconciler import StackReconciler, WorkloadAccess
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
-from skep.controller.worker import WorkerPool
+from skep.controller.worker import KeyReconciler, WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.plan import NoteKind
-from skep.model.spec import GroupSpec, Key, Kind
+from skep.model.spec import GroupSpec, Key, Kind, StackSpec
 from skep.model.state import ClusterState, Event, Limits, Record, Role
 from skep.model.views import (
     PLAIN,
@@ -69,6 +71,7 @@ from skep.model.views import (
 )
 from skep.planner.draft import BURST_MAX
 from skep.ports import Attach, Clock, Engines, InstancePlugin, Plugins, Secrets, Store
+from skep.specs.canonical import to_json
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
 
@@ -152,13 +155,15 @@ class ControlPlane:
             self._safety,
             ConflictCheck(self._catalog, self._topology, world.plugins, world.static),
             self._effects,
+            self._redeploy_reasons,
         )
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
         self.client_logins = ClientLogins()
         self._owner_probes = OwnerProbes(world.clock, options.controller, self._managed_uids)
         self._reconcilers: dict[Kind, Reconciler] = {}
         self._records: RecordRepository | None = None
-        self._view_cache = ViewCache(self._view_for_cache)
+        self._view_cache = ViewCache(self._view_for_cache, world.wakeups.wake)
+        self._stack_reconciler: StackReconciler | None = None
         self.replicas = Replicas(self._catalog, world.clusters, self._seen_fresh)
         self.node_engines = NodeEngines(
             self._catalog, world.plugins, world.static, world.engines, world.node_access, self._seen, self._seen_fresh
@@ -192,7 +197,8 @@ class ControlPlane:
         await self._event_log.load()
         self._exec.end_interrupted()
         records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
-        keys = [document.key for document in await self._catalog.list()]
+        documents = await self._catalog.list()
+        keys = [document.key for document in documents]
         await records.recall(set(keys))
         drain_marks = await self._drain_queue.marks()
         self._records = records
@@ -202,6 +208,8 @@ class ControlPlane:
                 if self._options.overview:
                     group.create_task(self._monitor.run(keys, self._world.store), name="overview")
                 self._drain_queue.start(group, term, self._reconciler(Kind.GROUP).drains, drain_marks)
+                for stack in sorted({Key(Kind.STACK, d.owner.stack) for d in documents if d.owner} - set(keys)):
+                    await self._stacks().free_workloads(stack)
                 self.ready.set()
         finally:
             self.ready.clear()
@@ -230,14 +238,16 @@ class ControlPlane:
         """Start a reconciler and its workers for each kind, and the event streams that wake them."""
         world, options = self._world, self._options
         actions = Actions(group, world.clock, world.wakeups.wake)
-        controllers = {}
         for kind, backend in self._backends(records.term).items():
-            self._reconcilers[kind] = reconciler = Reconciler(
+            self._reconcilers[kind] = Reconciler(
                 backend, self._catalog, records, self._event_log, actions, world.clock, world.rng
             )
-            controllers[kind] = WorkerPool(
-                kind, reconciler, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache
-            )
+        self._stack_reconciler = self._new_stack_reconciler(records)
+        reconcilers: dict[Kind, KeyReconciler] = {**self._reconcilers, Kind.STACK: self._stack_reconciler}
+        controllers = {
+            kind: WorkerPool(kind, one, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache)
+            for kind, one in reconcilers.items()
+        }
         world.wakeups.attach(lambda key: controllers[key.kind].wake(key), self._keys_on)
         watch = EventWatch(
             world.wakeups, world.clusters, world.static, world.clock, options.controller, self._owner_probes.hear
@@ -245,6 +255,12 @@ class ControlPlane:
         for kind, controller in controllers.items():
             group.create_task(controller.run(), name=f"controller {kind}")
         group.create_task(watch.run(world.watched, controllers[Kind.GROUP].wake_all), name="watch")
+
+    def _new_stack_reconciler(self, records: RecordRepository) -> StackReconciler:
+        world, name = self._world, self._options.controller
+        clusters = StackClusters(self._catalog, self._topology, world.clusters, world.static, self._stack_objects, name)
+        workloads = WorkloadAccess(self._views_of, self._spec_changed, self._reconciler(Kind.WORKLOAD).has_newer_image)
+        return StackReconciler(self._catalog, records, self._event_log, clusters, workloads, world.clock, world.rng)
 
     def _backends(self, term: int) -> dict[Kind, Backend]:
         world, options = self._world, self._options
@@ -371,6 +387,8 @@ class ControlPlane:
         change = await self._commands.free(key, who, why, if_generation)
         if self._records is not None:
             await self._records.let_go(key)
+            if key.kind is Kind.STACK:
+                await self._stacks().free_workloads(key)
         await self._event_log.flush()
         return change
 
@@ -390,10 +408,16 @@ class ControlPlane:
 
     async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
         change = await self._commands.pause(key, await self._record(key), who, why)
+        for one in await self._workloads_of(key):
+            record = await self._record(one.key)
+            if not one.removed and record.settled != one.generation:  # its rollout is under way
+                await self._commands.pause(one.key, record, who, why)
         await self._event_log.flush()
         return change
 
     async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
+        for one in await self._workloads_of(key):
+            await self._commands.resume(one.key, who, why)
         change = await self._commands.resume(key, who, why)
         await self._event_log.flush()
         return change
@@ -419,21 +443,45 @@ class ControlPlane:
             raise UnavailableError("skep is starting; try again in a moment")
         return self._reconcilers[kind]
 
+    def _stacks(self) -> StackReconciler:
+        if self._stack_reconciler is None:
+            raise UnavailableError("skep is starting; try again in a moment")
+        return self._stack_reconciler
+
+    async def _workloads_of(self, key: Key) -> list[SpecDocument]:
+        """Return the workloads of a stack. Other kinds have none."""
+        return list((await self._stacks().owned.of(key.name)).values()) if key.kind is Kind.STACK else []
+
+    async def _redeploy_reasons(self, spec: StackSpec) -> tuple[str, ...]:
+        """Return the reasons to deploy a stack again although `spec` is its stored spec."""
+        document = await self._catalog.get(spec.key)
+        if document is None or document.removed or document.spec != to_json(spec):
+            return ()
+        await self._refresh(spec.key)
+        return await self._stacks().redeploy_reasons(document)
+
     async def views(self, kind: Kind | None = None, fresh: bool = False) -> tuple[KeyView, ...]:
-        listed = await self.listed(kind, fresh)
-        aged = zip(listed.views, listed.ages_s, strict=True)
-        return tuple(replace(view, observed_age_s=age_s) for view, age_s in aged)
+        return _with_ages(await self.listed(kind, fresh))
+
+    async def _views_of(self, documents: Sequence[SpecDocument]) -> tuple[KeyView, ...]:
+        return _with_ages(await self._listed(documents))
 
     async def listed(self, kind: Kind | None = None, fresh: bool = False) -> Listed:
         """Return the objects' cached views. With `fresh`, reconcile stale objects first."""
         documents = await self._catalog.list(kind)
         if fresh:
             await self._refresh(*(d.key for d in documents))
+        return await self._listed(documents)
+
+    async def _listed(self, documents: Sequence[SpecDocument]) -> Listed:
         listed = await self._view_cache.listed(documents, self._world.clock.monotonic_s())
         losses = self._reconciler(Kind.GROUP).recent_losses() if documents else {}
         return replace(listed, views=[after_losses(view, losses) for view in listed.views]) if losses else listed
 
     async def _view_for_cache(self, document: SpecDocument) -> tuple[KeyView, float | None]:
+        if document.key.kind is Kind.STACK:
+            view = await self._stacks().view(document)
+            return view, self._world.clock.monotonic_s() - view.observed_age_s
         seen = self._reconciler(document.key.kind).seen(document.key)
         return await self._key_view(document), seen.at_s if seen else None
 
@@ -446,6 +494,8 @@ class ControlPlane:
         """Return the fresh, detailed status of one object."""
         document = await self._catalog.require(key)
         await self._refresh(key)
+        if key.kind is Kind.STACK:
+            return await self._stacks().view(await self._catalog.require(key))
         seen, record = self._reconciler(key.kind).seen(key), await self._record(key)
         view = after_losses(await self._key_view(document), self._reconciler(Kind.GROUP).recent_losses())
         return await self._nodes.with_machines(await described(view, seen, record, self._now()))
@@ -480,7 +530,8 @@ class ControlPlane:
     async def _refresh(self, *keys: Key) -> None:
         """Reconcile the keys whose observations are stale, and wait up to FRESH_S for the results."""
         clock = self._world.clock
-        old = [key for key in keys if self._age_s(key) > FRESH_S]
+        services = [one.key for key in keys if key.kind is Kind.STACK for one in await self._workloads_of(key)]
+        old = [key for key in (*keys, *services) if key.kind is not Kind.STACK and self._age_s(key) > FRESH_S]
         for key in old:
             self._world.wakeups.wake(key)
         asked_s = clock.monotonic_s()
@@ -583,3 +634,8 @@ class ControlPlane:
         except NotReadyError:
             state = ClusterState(name)
         return await formed_view(state, world.engines)
+
+
+def _with_ages(listed: Listed) -> tuple[KeyView, ...]:
+    aged = zip(listed.views, listed.ages_s, strict=True)
+    return tuple(replace(view, observed_age_s=age_s) for view, age_s in aged)

@@ -106,6 +106,27 @@ def pin_settled(document: SpecDocument, record: Record, image: str) -> Record | 
     )
 
 
+def pin_restored(document: SpecDocument, record: Record) -> Record:
+    """Pin the image that a stack's rollback asks for, instead of resolving the tag again.
+
+    An image without a digest is named by its ID if its tag has moved.
+    """
+    wanted = document.owner.image if document.owner else None
+    if wanted is None or document.paused or not is_awaited(document, record):
+        return record
+    image = wanted.image
+    if "@" not in image and wanted.image_id and record.image_spec == wanted.image_spec:
+        image = record.image if record.image_id == wanted.image_id else wanted.image_id
+    return replace(
+        record,
+        image=image,
+        image_spec=wanted.image_spec,
+        image_id=wanted.image_id,
+        platforms=wanted.platforms,
+        resolved=document.resolve,
+    )
+
+
 def settled_image(record: Record) -> str:
     """Return the settled image. An image without a digest is named by its ID if its tag has moved."""
     is_moved = has_tag_moved(record) and record.settled_image == record.settled_image_spec

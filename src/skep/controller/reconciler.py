@@ -334,7 +334,7 @@ class Reconciler:
             return await self._finish_deletion(document, world)
         differs = await self._differs_from_backup(desired, observed, settled.ledger)
         if differs:
-            desired = replace(desired, hold=_backup_hold(key))
+            desired = replace(desired, hold=backup_hold(key))
         failed = why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
         if failed and await self._failed_rollouts.answer(document, record, desired, failed):
             await self._event_log.flush()
@@ -518,6 +518,14 @@ class Reconciler:
 
         self._actions.start(key, entry.request, act)
 
+    async def has_newer_image(self, document: SpecDocument) -> bool:
+        """Whether resolving a workload's tag again would change its image. Stores nothing."""
+        record, generation = await self._records.glance(document.key), document.generation + 1
+        owner = document.owner and replace(document.owner, image=None)
+        asked = replace(document, generation=generation, resolve=generation, owner=owner)
+        _, world = await self._catalog.for_reconcile(document.key)
+        return record.image not in ("", (await self._backend.resolve(asked, record, world)).record.image)
+
     async def preview(self, document: SpecDocument, world: Sequence[SpecDocument]) -> tuple[Desired, Observed, Plan]:
         """Plan as if `world` were the stored specs, without acting.
 
@@ -548,7 +556,8 @@ def _sooner(one_s: float | None, other_s: float | None) -> float | None:
     return min(waits) if waits else None
 
 
-def _backup_hold(key: Key) -> str:
+def backup_hold(key: Key) -> str:
+    """The message for an object that waits for the user after a restore."""
     return (
         f"the running {key.kind} differs from the restored backup and may be newer. Apply its current file again, or "
         f"revert it to the backup with `skep {key.kind} retry {key.name}`"

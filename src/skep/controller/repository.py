@@ -28,7 +28,7 @@ from skep.model.errors import (
     shortened,
 )
 from skep.model.spec import Key, Kind
-from skep.model.state import Event, Ledger, Phase, Record, Revision
+from skep.model.state import Deploy, Event, Ledger, Phase, Record, Revision
 from skep.planner.restarts import RESTART_CAP_S
 from skep.ports import Clock, Store, Versioned
 from skep.specs.canonical import is_same
@@ -36,6 +36,7 @@ from skep.store.documents import (
     Followed,
     Pause,
     SpecDocument,
+    StackOwner,
     decode,
     decode_record,
     decode_spec,
@@ -94,7 +95,7 @@ class SpecCatalog:
         return document
 
     async def _not_found(self, key: Key) -> NotFoundError:
-        """Suggests an object of the other kind with this name, or else a similar name."""
+        """Suggests an object of another kind with this name, or else a similar name."""
         keys = [document.key for document in await self.list()]
         hint = next((f"; did you mean the {one.kind} {one.name}?" for one in keys if one.name == key.name), "")
         hint = hint or did_you_mean(key.name, (one.name for one in keys if one.kind is key.kind))
@@ -146,34 +147,35 @@ class SpecCatalog:
         again: bool = False,
         resolve: bool = False,
         only: int | None = None,
+        owner: StackOwner | None = None,
+        deploy: Deploy | None = None,
+        term: int | None = None,
     ) -> SpecDocument:
         """Store a spec as the next generation. A new object gets `uid`; a freed one keeps its UID and members.
 
         An unchanged spec is stored only with `again` or `resolve`. Raises OtherGenerationError unless the key is at
         generation `only`. Calls for one key are serialised, so they do not conflict with each other.
+        A workload keeps its `owner` until it is freed. Users' requests have no `term`.
         """
-        lock = self._locks.setdefault(key, asyncio.Lock())
-        async with lock:
+        async with self._lock(key):
+            stored = await self._store.get(spec_path(key))
+            current = self._document(stored) if stored else None
             if only is not None:
-                require_generation(key, await self.get(key), only)
-            return await self._write_locked(
-                key, spec, author, uid, adopt=adopt, again=again or resolve, resolve=resolve
-            )
+                require_generation(key, current, only)
+            before = await self._with_identity(current or await self._freed(key))
+            if before and current and not (again or resolve) and is_unchanged(before, spec, adopt):
+                return before
+            document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
+            revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why, deploy=deploy)
+            history = await self._extended_history(before, revision)
+            document = replace(document, history=history, owner=owner or (current.owner if current else None))
+            await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0, term=term)
+            if stored is None and before is not None:
+                await self._store.delete(freed_path(key))
+            return document
 
-    async def _write_locked(
-        self, key: Key, spec: bytes, author: Author, uid: str, *, adopt: bool, again: bool, resolve: bool
-    ) -> SpecDocument:
-        stored = await self._store.get(spec_path(key))
-        before = await self._with_identity(self._document(stored) if stored else await self._freed(key))
-        if before is not None and stored is not None and not again and is_unchanged(before, spec, adopt):
-            return before
-        document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
-        revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why)
-        document = replace(document, history=await self._extended_history(before, revision))
-        await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0)
-        if stored is None and before is not None:
-            await self._store.delete(freed_path(key))
-        return document
+    def _lock(self, key: Key) -> asyncio.Lock:
+        return self._locks.setdefault(key, asyncio.Lock())
 
     async def before(self, key: Key) -> SpecDocument | None:
         """Return the key's current document, or the one it had when it was freed."""
@@ -196,11 +198,17 @@ class SpecCatalog:
         self._decoded.pop(stored.key, None)
         return True
 
-    async def mark_removed(self, key: Key, author: Author, *, again: bool = False) -> SpecDocument:
+    async def mark_removed(
+        self, key: Key, author: Author, *, again: bool = False, term: int | None = None
+    ) -> SpecDocument:
         """Mark the object for deletion. The document stays until its last member is removed.
 
         A repeated deletion creates a new generation only with `again`.
         """
+        async with self._lock(key):
+            return await self._mark_removed(key, author, again, term)
+
+    async def _mark_removed(self, key: Key, author: Author, again: bool, term: int | None) -> SpecDocument:
         stored = await self._store.get(spec_path(key))
         if stored is None:
             raise await self._not_found(key)
@@ -216,15 +224,19 @@ class SpecCatalog:
         revision = Revision(generation, author.who, author.when_s, before.spec, removed=True, why=author.why)
         history = await self._extended_history(before, revision)
         document = replace(before, generation=generation, removed=True, history=history, fault="")
-        await self._store.put(spec_path(key), encode(document), version=stored.version)
+        await self._store.put(spec_path(key), encode(document), version=stored.version, term=term)
         return document
 
-    async def undo(self, before: SpecDocument, spec: bytes, author: Author, term: int) -> SpecDocument:
+    async def undo(
+        self, before: SpecDocument, spec: bytes, author: Author, term: int, deploy: Deploy | None = None
+    ) -> SpecDocument:
         """Store an automatic rollback as a new generation.
 
         Raises ConflictError if the document is no longer `before`, and StaleTermError if `term` has ended.
         """
-        revision = Revision(before.generation + 1, author.who, author.when_s, spec, why=author.why, automatic=True)
+        revision = Revision(
+            before.generation + 1, author.who, author.when_s, spec, why=author.why, automatic=True, deploy=deploy
+        )
         history = await self._extended_history(before, revision)
         after = replace(before, generation=revision.generation, spec=spec, history=history, resolve=0)
         await self._replace(before, after, term)
@@ -233,6 +245,12 @@ class SpecCatalog:
     async def set_paused(self, before: SpecDocument, paused: Pause | None, term: int | None = None) -> None:
         """Set or clear the pause, without a new generation. Raises like `undo`. Users' requests have no `term`."""
         await self._replace(before, replace(before, paused=paused), term)
+
+    async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> None:
+        """Update the deploy of a stack's newest revision. Raises like `undo`."""
+        history = (replace(before.history[0], deploy=deploy), *before.history[1:])
+        async with self._lock(before.key):
+            await self._replace(before, replace(before, history=history), term)
 
     async def _replace(self, before: SpecDocument, after: SpecDocument, term: int | None) -> None:
         stored = await self._store.get(spec_path(before.key))

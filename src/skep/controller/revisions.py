@@ -13,11 +13,11 @@ from itertools import pairwise, zip_longest
 from typing import Any, Literal
 
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
-from skep.model.spec import GroupSpec, Spec, WorkloadSpec
+from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Desired, Record, Revision
 from skep.model.views import FieldView, RevisionView
 from skep.planner.messages import explain_field
-from skep.specs.canonical import hidden_text, looks_secret, shown_text, to_json
+from skep.specs.canonical import hidden_text, looks_secret, shown_text, stack_summary, to_json
 from skep.specs.validation import with_octal_modes
 from skep.store.documents import Pause, SpecDocument, is_readable, spec_of
 
@@ -154,10 +154,10 @@ def revision_at(history: Sequence[Revision], generation: int) -> Revision | None
 
 
 def _is_template(revision: Revision, before: Revision | None) -> bool:
-    """Whether the revision changes more than the count, or is an automatic rollback."""
+    """Whether the revision changes more than the count, is an automatic rollback, or gave a stack other images."""
     if before is None or revision.removed or before.removed or revision.automatic:
         return True
-    return not same_but_for_count(before.spec, revision.spec)
+    return revision.deploy not in (None, before.deploy) or not same_but_for_count(before.spec, revision.spec)
 
 
 # --- Paused rollouts
@@ -274,6 +274,8 @@ def fields(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[FieldV
         one, other = spec_of(before), spec_of(after)
     except InvalidError:  # an unreadable stored spec
         return ()
+    if isinstance(one, StackSpec) and isinstance(other, StackSpec):
+        return tuple(_stack_differences(stack_summary(one), stack_summary(other)))
     old, new = (json.loads(with_octal_modes(shown_text(spec))) for spec in (one, other))
     found = tuple(_differences(old, new, "", hidden))
     if found or not (isinstance(one, WorkloadSpec) and isinstance(other, WorkloadSpec)):
@@ -281,6 +283,22 @@ def fields(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[FieldV
     if one.env != other.env:
         return (FieldView("Env", "changed", secret=True),)
     return (FieldView("Stack", "changed", secret=True),) if one.stack != other.stack else ()
+
+
+def _stack_differences(before: dict[str, Any], after: dict[str, Any]) -> Iterator[FieldView]:
+    """Name the changed fields of services (`web.Image`), the other changed parts (`config shop_site`), and options."""
+    for kind in ("service", "network", "config", "secret"):
+        old, new = (summary.pop(f"{kind.capitalize()}s", {}) for summary in (before, after))
+        for name in sorted({*old, *new}):
+            if name not in old or name not in new:
+                yield FieldView(f"{kind} {name}", "added" if name in new else "removed", secret=True)
+            elif kind == "service":
+                found = _differences(old[name], new[name], "", hidden=False)
+                yield from (replace(one, field=f"{name}.{one.field}") for one in found)
+            elif old[name] != new[name]:
+                yield FieldView(f"{kind} {name}", "changed", secret=True)
+    defaults = {"Prune": False, "RollbackOnFailure": False, "ResolveImage": "always"}
+    yield from _differences(defaults | before, defaults | after, "", hidden=False)
 
 
 def _differences(before: Any, after: Any, path: str, hidden: bool) -> Iterator[FieldView]:
@@ -361,4 +379,13 @@ def history_view(document: SpecDocument, hide: Callable[[str], str] | None = Non
 def _changed(before: Revision | None, revision: Revision, *, hidden: bool) -> tuple[str, ...]:
     if revision.removed or before is None or before.removed:
         return ()
-    return changes(before.spec, revision.spec, hidden=hidden)
+    return (*changes(before.spec, revision.spec, hidden=hidden), *_moved_tags(before, revision))
+
+
+def _moved_tags(before: Revision, revision: Revision) -> Iterator[str]:
+    """Describe the services of a stack whose unchanged tag has resolved to another image."""
+    earlier = {(one.service, one.image_spec): one.identity for one in before.deploy.images} if before.deploy else {}
+    for one in revision.deploy.images if revision.deploy else ():
+        old = earlier.get((one.service, one.image_spec), one.identity)
+        if old != one.identity:
+            yield f"{one.service}.Image {old[:19]} -> {one.identity[:19]}"

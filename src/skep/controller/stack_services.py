@@ -175,6 +175,8 @@ class StackServices:
         spec, engine = workload.spec, workload.engine
         if engine is None or document.removed:
             return record
+        if document.owner and document.owner.image and not is_due(document, record, spec.image):
+            return record  # a rollback of the stack has pinned it
         was_elsewhere = not record.claimed or record.yielded == record.observed_generation
         if not is_due(document, record, spec.image) and not (was_elsewhere and workload.is_asked_anew):
             return record

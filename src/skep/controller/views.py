@@ -50,6 +50,7 @@ def key_view(
         doing=doing,
         paused=paused_by(document),
         given_up=document.paused is not None and document.paused.automatic,
+        stack=document.owner.stack if document.owner else "",
     )
     if seen is not None:
         view = _with_observation(view, document, record, seen, now)
@@ -233,11 +234,16 @@ class Changes:
 class ViewCache:
     """Caches status views, which are polled often and change rarely.
 
-    `make` returns a document's view and the monotonic time of its observation, if any.
+    `make` returns a document's view and the monotonic time of its observation, if any. `wake` is called with a stack
+    when the view of one of its workloads changes.
     """
 
-    def __init__(self, make: Callable[[SpecDocument], Awaitable[tuple[KeyView, float | None]]]) -> None:
-        self._make = make
+    def __init__(
+        self,
+        make: Callable[[SpecDocument], Awaitable[tuple[KeyView, float | None]]],
+        wake: Callable[[Key], None] = lambda key: None,
+    ) -> None:
+        self._make, self._wake = make, wake
         self.changes = Changes()
         self._entries: dict[Key, _Entry] = {}
         self._by_document: dict[int, _Entry] = {}
@@ -247,6 +253,8 @@ class ViewCache:
         self.changes.add(key)
         if entry := self._entries.get(key):
             entry.made = False
+            if entry.document.owner:
+                self._wake(Key(Kind.STACK, entry.document.owner.stack))
 
     def looked(self, key: Key, now_s: float) -> None:
         """Record a reconcile without changes, and count down the time until the object is stable (W54)."""
@@ -259,7 +267,7 @@ class ViewCache:
 
     def gone(self, key: Key) -> None:
         """Remove the key's view."""
-        self.changes.add(key)
+        self.changed(key)
         self._evict(key)
 
     def _evict(self, key: Key) -> None:
@@ -288,8 +296,8 @@ class ViewCache:
         return entry
 
     async def _fill(self, entry: _Entry) -> None:
-        """Rebuild a view. A group's view is never reused, because it contains the machines' ages."""
-        entry.made = entry.document.key.kind is not Kind.GROUP
+        """Rebuild a view. Only workloads' views are reused: groups show ages, and stacks show their workloads."""
+        entry.made = entry.document.key.kind is Kind.WORKLOAD
         try:
             entry.view, entry.at_s = await self._make(entry.document)
         except BaseException:

@@ -10,10 +10,11 @@ import math
 import random
 from collections import deque
 from dataclasses import dataclass
+from typing import Protocol
 
 import structlog
 
-from skep.controller.reconciler import Reconciler, ReconcileResult
+from skep.controller.reconciler import ReconcileResult
 from skep.controller.repository import SpecCatalog
 from skep.controller.views import ViewCache
 from skep.model.errors import BugError, SkepError, StaleTermError
@@ -91,13 +92,19 @@ class _Worker:
     task: asyncio.Task[None]
 
 
+class KeyReconciler(Protocol):
+    """The reconciler of one kind of object."""
+
+    async def reconcile(self, key: Key) -> ReconcileResult: ...
+
+
 class WorkerPool:
-    """Runs the workers for all groups, or for all workloads."""
+    """Runs the workers for all objects of one kind."""
 
     def __init__(
         self,
         kind: Kind,
-        reconciler: Reconciler,
+        reconciler: KeyReconciler,
         catalog: SpecCatalog,
         clock: Clock,
         rng: random.Random,
@@ -139,6 +146,8 @@ class WorkerPool:
             self._workers.clear()
 
     def _jitter(self) -> float:
+        if self._kind is Kind.STACK:  # their workloads wake them at irregular times already
+            return 1.0
         return 1 - RESYNC_JITTER + 2 * RESYNC_JITTER * self._rng.random()
 
     async def _work(self, key: Key, woken: asyncio.Event) -> None:

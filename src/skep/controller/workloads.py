@@ -7,6 +7,7 @@ from skep.controller.backend import Resolved
 from skep.controller.clusters import Topology
 from skep.controller.container_workloads import ContainerBackend
 from skep.controller.engines import StaticClusters
+from skep.controller.image_digests import pin_restored
 from skep.controller.services import ServiceBackend, is_reached
 from skep.model.engine import ClusterKind, ClusterSnapshot
 from skep.model.errors import NotReadyError
@@ -40,7 +41,7 @@ class WorkloadBackend:
             if left is not None:
                 return left
             record = Record(record.key, record.observed_generation, record.conditions)
-        return await self._in_place(document, record, world)
+        return await self._in_place(document, pin_restored(document, record), world)
 
     async def _begins_elsewhere(self, document: SpecDocument, record: Record) -> bool:
         """Whether the record belongs to a deleted predecessor on another cluster, or another kind of cluster (W22)."""

@@ -48,7 +48,7 @@ class NodeState(StrEnum):
 class ProblemView:
     """One cause of a difference between the specs and reality. Its `id` stays the same until it is resolved.
 
-    `kind` is workload, group, node or cluster. `subject` is the ID of that item, and `name` its name.
+    `kind` is workload, stack, group, node or cluster. `subject` is the ID of that item, and `name` its name.
     `reason` has fixed values for programs. `cause` is for people. `error` quotes the engine or plugin.
     `next` is the next automatic step and `then` the one after it. Both may be empty, or have no set time.
     `advice` says what a user can do, and `command` is the command to start with.
@@ -139,6 +139,7 @@ class ServiceSummary:
     """A workload. `id` is its name. `mode` is replicated, global or job.
 
     `previousImage` is set while replicas of an earlier release with another image are running.
+    `stack` names the stack that it belongs to, if any.
     """
 
     id: str
@@ -149,6 +150,7 @@ class ServiceSummary:
     ready: int
     generation: int
     previous_image: str = ""
+    stack: str = ""
 
 
 @dataclass(frozen=True, slots=True)

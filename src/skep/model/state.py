@@ -424,10 +424,40 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
+class ServiceImage:
+    """The image that a stack's service ran. The other fields are those of its workload's `Record`."""
+
+    service: str
+    image_spec: str
+    image: str
+    image_id: str = ""
+    platforms: tuple[str, ...] = ()
+
+    @property
+    def identity(self) -> str:
+        """The digest, or the ID of a local image."""
+        return self.image.partition("@")[2] or self.image_id or self.image
+
+
+@dataclass(frozen=True, slots=True)
+class Deploy:
+    """The deploy of a stack's revision.
+
+    restores: the generation that it rolls back to, or 0.
+    images: those that ran when it succeeded. Until then, those that a rollback must restore.
+    """
+
+    succeeded: bool = False
+    restores: int = 0
+    images: tuple[ServiceImage, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Revision:
     """A stored version of a spec, with its author (peer uid or certificate), wall time and reason.
 
     `automatic` marks a rollback by skep after a failed rollout. `why` then describes the failure.
+    `deploy` is only for stacks.
     """
 
     generation: int
@@ -437,6 +467,7 @@ class Revision:
     removed: bool = False
     why: str = ""
     automatic: bool = False
+    deploy: Deploy | None = None
 
 
 @dataclass(frozen=True, slots=True)

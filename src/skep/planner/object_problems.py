@@ -1,7 +1,8 @@
-"""Derives the problems of one group or workload from its conditions, notes and ledger.
+"""Derives the problems of one group, workload or stack from its conditions, notes and ledger.
 
 An object that is not ready has exactly one main problem, whose ID is the object's key. `problems.py` then merges it
-into the problem of a node or cluster, if that is the cause.
+into the problem of a node or cluster, if that is the cause. A stack has only the problems that its workloads do not
+report.
 """
 
 import math
@@ -83,7 +84,7 @@ class Rule:
     next: str | None = None
 
 
-_RETRY, _UNDO = "skep {kind} retry {name}", "skep {kind} {undo} {name}"
+_RETRY, _UNDO = "skep {kind} retry {name}", "skep {owner_kind} {undo} {owner}"
 _LOGS, _CLUSTERS = "skep workload logs {name}", "skep cluster ls"
 _WHEN_IT_RESPONDS = "skep continues when it gets a response"
 _FIX_AND_RETRY = "Fix the cause, then retry or apply a new spec."
@@ -104,6 +105,8 @@ RULES = {
         AT_ONCE, "another tool has deployed it", "Deploy the stack with skep again, or free the stack.", next=""
     ),
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
+    "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation} stopped", _FIX_RELEASE, _UNDO, ""),
+    "ObjectMissing": Rule(AT_ONCE, "a network, config or secret is missing", "Fix the error.", next="skep retries"),
     "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
     "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation} failed", _FIX_RELEASE, _UNDO, ""),
     "Failed": Rule(AT_ONCE, "the job failed", _FIX_AND_RETRY, _LOGS, ""),
@@ -146,6 +149,7 @@ SIDE_RULES = {
     "RollFailed": Rule(
         AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
     ),
+    "Orphaned": Rule(NEVER, "runs services that are not in its file", "Deploy it with --prune.", next=""),
     "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
 }
 """Problems that even a ready object can have. Their IDs end with the reason."""
@@ -155,7 +159,7 @@ def object_problems(facts: ObjectFacts) -> tuple[ProblemView, ...]:
     """Return the object's problems, the main one first. `since_s` is 0 where only the caller can know it."""
     view = facts.view
     stated = {_reason(condition): condition for condition in view.conditions}
-    reason = _main_reason(facts, stated)
+    reason = _stack_reason(view, stated) if view.kind == Kind.STACK else _main_reason(facts, stated)
     main = [_problem(facts, reason, RULES[reason], stated.get(reason))] if reason else []
     return (*main, *(replace(p, id=f"{p.id}/{p.reason}", nodes=()) for p in _side_problems(facts, stated, reason)))
 
@@ -166,6 +170,8 @@ def _reason(condition: Condition) -> str:
 
 def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
     view = facts.view
+    if view.stack and "DeployedElsewhere" in stated:
+        return ""  # the stack reports it once for all services
     if view.converged:
         return "CrashLooping" if "CrashLooping" in stated and not facts.stable else ""
     reasons = set(stated)
@@ -180,11 +186,22 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
     return next((reason for reason in RULES if reason in reasons), fallback)
 
 
+def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
+    """A failed deploy is a problem of the stack only if it left services undeployed."""
+    own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "ObjectMissing", "Held"}
+    if view.current < view.desired or any(service.life == "waiting" for service in view.members):
+        own.add("DeployFailed")
+    return next((reason for reason in RULES if reason in own and reason in stated), "")
+
+
 def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:
     if facts.view.paused and not facts.view.given_up:
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
+    if "Orphaned" in stated:
+        orphaned = _problem(facts, "Orphaned", SIDE_RULES["Orphaned"], stated["Orphaned"])
+        yield replace(orphaned, attention=Attention.ON_PURPOSE)
     for reason in ("RollFailed", "LeftAlone"):
         if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
@@ -213,9 +230,13 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
         then_at_s=then.at_s,
         advice=rule.advice.format_map(words),
         command=rule.command.format_map(words),
-        services=(view.name,) if view.kind == Kind.WORKLOAD else (),
+        services=(view.name,) if view.kind == Kind.WORKLOAD else _failed_services(view),
         nodes=tuple(sorted({one.node for one in facts.shortfalls if one.node})),
     )
+
+
+def _failed_services(view: KeyView) -> tuple[str, ...]:
+    return tuple(one.id for one in view.members if view.kind == Kind.STACK and one.life == "failed")
 
 
 def _words(facts: ObjectFacts) -> dict[str, object]:
@@ -226,6 +247,8 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
     return {
         "kind": view.kind,
         "name": view.name,
+        "owner_kind": Kind.STACK if view.stack else view.kind,
+        "owner": view.stack or view.name,
         "image": view.image,
         "generation": view.generation,
         "paused": view.paused,

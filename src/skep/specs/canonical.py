@@ -228,6 +228,9 @@ _SECRET_TEXT = re.compile(
 """`--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, and a URL with a login. Errs on the side of
 hiding."""
 
+_PUBLIC = frozenset({"Name", "Driver", "Internal", "Attachable", "DeployedAs"})
+"""The fields of a stack's networks, configs and secrets that viewers see."""
+
 _Json = None | bool | str | list["_Json"] | dict[str, "_Json"]
 """JSON whose numbers are kept as they were written."""
 
@@ -249,7 +252,7 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
         return f"hmac:{keyed_hash(value)[:12]}"
 
     if isinstance(spec, StackSpec):
-        return stack.compact(_mapped(_read(RawJson(to_json(spec))), hide))
+        return stack.compact(stack_summary(spec, hide))
     if isinstance(spec, GroupSpec):
         hidden: Spec = replace(
             spec, instance=_hidden_plugin(spec.instance, hide), flavor=_hidden_plugin(spec.flavor, hide)
@@ -257,6 +260,23 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
     else:
         hidden = _workload(spec, hide)
     return shown_text(hidden)
+
+
+def stack_summary(spec: StackSpec, hide: Callable[[str], str] | None = None) -> dict[str, Any]:
+    """A stack with its services in the form of workload specs, for viewers and for comparing revisions.
+
+    Engine API bodies can have credentials anywhere, so `hide` replaces every value in those of the other objects.
+    """
+    summary: dict[str, Any] = json.loads(to_json(spec))
+    for service in spec.contents.services:
+        workload = workload_of(service, spec.name, "", spec.resolve_image)
+        order = summary["Services"][service.name].get("DependsOn")
+        shown = _object(_workload(workload, hide) if hide else workload, WorkloadDocument)
+        summary["Services"][service.name] = shown | ({"DependsOn": order} if order else {})
+    for section in ("Networks", "Configs", "Secrets"):
+        for body in summary.get(section, {}).values():
+            body |= {name: _mapped(part, hide) for name, part in body.items() if hide and name not in _PUBLIC}
+    return summary
 
 
 def _workload(spec: WorkloadSpec, hide: Callable[[str], str]) -> WorkloadSpec:

@@ -8,13 +8,14 @@ from typing import Annotated, Literal
 
 from pydantic import Field
 
-from skep.model.errors import Fault, did_you_mean
+from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.spec import StackSpec
 from skep.model.stack import NAMESPACE_LABEL, Dependency, ResolveImage, StackContents, StackData, StackService
 from skep.specs.json_reader import Lines, Node
 from skep.specs.short_forms import name_fault
-from skep.specs.validation import Name, Opaque, Properties, bind, prefixed, validated_by
+from skep.specs.stack_service import workload_of
+from skep.specs.validation import COUNT_MAX, Name, Opaque, Properties, bind, prefixed, validated_by
 
 
 def _base64_fault(text: str) -> str:
@@ -103,6 +104,7 @@ def _body_faults(spec: StackSpec, networks: list[str]) -> Iterator[Fault]:
             yield Fault(f"the name {name!r} {message}", path)
         else:
             yield from _identity_faults(service.body, name, spec.name, f"{path}.Spec")
+            yield from _workload_faults(service, spec, path)
     for name, body in zip(networks, spec.contents.networks, strict=True):
         yield from _identity_faults(body, name, spec.name, f"Networks.{name}")
     for section, entries in (("Configs", spec.contents.configs), ("Secrets", spec.contents.secrets)):
@@ -111,6 +113,14 @@ def _body_faults(spec: StackSpec, networks: list[str]) -> Iterator[Fault]:
             yield from _identity_faults(data.body, data.name, spec.name, path)
             if "data" in map(str.casefold, data.body):
                 yield Fault("would be stored with the stack; send it as Content instead", f"{path}.Data")
+
+
+def _workload_faults(service: StackService, stack: StackSpec, path: str) -> list[Fault]:
+    try:
+        count = workload_of(service, stack.name, stack.cluster).count
+    except InvalidError as error:
+        return prefixed(error.faults, f"{path}.EngineOnly")
+    return [] if 0 <= count <= COUNT_MAX else [Fault(f"must have between 0 and {COUNT_MAX} replicas", path)]
 
 
 def _identity_faults(body: JsonObject, name: str, stack: str, path: str) -> Iterator[Fault]:

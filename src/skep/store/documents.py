@@ -16,7 +16,7 @@ import msgspec
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
-from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision
+from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
 from skep.specs.canonical import from_json, to_json
 
 FORMAT = 1
@@ -55,6 +55,15 @@ class Pause:
 
 
 @dataclass(frozen=True, slots=True)
+class StackOwner:
+    """The stack that owns a workload, and its generation that last wrote it. A rollback also sets the `image`."""
+
+    stack: str
+    generation: int
+    image: ServiceImage | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class SpecDocument:
     """The accepted spec of an object. `uid` changes when the name is deleted and reused (semantics.md W22).
 
@@ -64,6 +73,7 @@ class SpecDocument:
     `paused`: set while rollouts are paused.
     `resolve`: the newest generation that asked to resolve the image tag again, or 0 (W40).
     `fault`: the error if the stored document is unreadable; `spec` is then a best guess. Always empty in the store.
+    `owner`: set for the workload of a stack's service.
     """
 
     key: Key
@@ -77,6 +87,7 @@ class SpecDocument:
     paused: Pause | None = None
     resolve: int = 0
     fault: str = ""
+    owner: StackOwner | None = None
 
 
 @dataclass(frozen=True, slots=True)

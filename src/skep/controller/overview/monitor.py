@@ -248,6 +248,7 @@ class Monitor:
                 await self._update_nodes()
             with self._isolated("problems"):
                 await self._update_objects(Kind.WORKLOAD)
+                await self._update_objects(Kind.STACK)
                 await self._update_problems()
             self._feed.publish()
 

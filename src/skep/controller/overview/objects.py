@@ -1,4 +1,4 @@
-"""Summarises one group or workload from its last reconcile: its counts and its problems."""
+"""Summarises one object from its last reconcile: its counts and its problems."""
 
 import math
 from collections.abc import Iterator, Sequence
@@ -18,7 +18,7 @@ from skep.model.overview import (
     ReplicaSummary,
     ServiceSummary,
 )
-from skep.model.spec import Kind, WorkloadSpec
+from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Life, Member
 from skep.planner.members import LASTING_MAX_S, take
 from skep.planner.object_problems import NO_STEP, ObjectFacts, Shortfall, Step, object_problems
@@ -58,16 +58,16 @@ def summarise(
     view, seen, spec = state.view, state.seen, spec_of(state.document.spec)
     summary = ObjectSummary(view.cluster, bool(seen and seen.observed.silent), view.generation, tasks=tasks_of(seen))
     shortfalls: tuple[Shortfall, ...] = ()
-    is_unlisted = seen is None or EVERYTHING in seen.observed.silent
-    if not isinstance(spec, WorkloadSpec):
+    is_unlisted = view.kind != Kind.STACK and (seen is None or EVERYTHING in seen.observed.silent)
+    if isinstance(spec, GroupSpec):
         summary.groups = (GroupSummary(view.name, view.cluster, view.role, view.desired, view.ready),)
         summary.machines = tuple((m.id, m.healthy) for m in seen.observed.members) if seen else ()
         shortfalls = tuple(_missing_machines(state, now))
-    elif is_unlisted and before.services:
+    elif isinstance(spec, WorkloadSpec) and is_unlisted and before.services:
         service, known = _service(state, spec, before.replicas), before.services[0]
         desired = known.desired if spec.mode == "global" else service.desired
         summary.services, summary.replicas = (replace(service, desired=desired, ready=known.ready),), before.replicas
-    else:
+    elif isinstance(spec, WorkloadSpec):
         replicas = replicas + unplaced(
             view, spec, replicas, ReplicaState.UNKNOWN if is_unlisted else ReplicaState.WAITING
         )
@@ -97,6 +97,7 @@ def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaS
         ready=view.ready if spec.restart.once else sum(replica.state in UP for replica in replicas),
         generation=view.generation,
         previous_image=previous if has_old else "",
+        stack=view.stack,
     )
 
 
@@ -107,7 +108,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
     document, record, seen = state.document, state.record, state.seen
     retries = [failure.retry_s for failure in record.ledger.failures if failure.retry_s > now.monotonic_s]
     unchanged_s = seen.rested_s + now.monotonic_s - seen.at_s if seen else 0.0
-    is_homeless = document.key.kind is Kind.WORKLOAD and not has_cluster
+    is_homeless = document.key.kind is not Kind.GROUP and not has_cluster
     return ObjectFacts(
         view=state.view,
         notes=seen.plan.notes if seen else (),
@@ -116,7 +117,8 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         paused_s=document.paused.when_s if document.paused else 0.0,
         retry_s=wall_time_s(min(retries, default=0.0), now),
         deadline=_deadline(state, now),
-        blocked=bool(seen and (is_homeless or seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator))),
+        blocked=(is_homeless and (seen is not None or document.key.kind is Kind.STACK))
+        or bool(seen and (seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator))),
         stable=bool(seen and all(m.well_s + unchanged_s >= LASTING_MAX_S for m in seen.observed.members if m.healthy)),
         can_roll_back=0 < record.settled < document.generation,
     )

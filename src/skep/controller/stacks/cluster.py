@@ -1,0 +1,105 @@
+"""The calls that a stack's reconciler makes to its cluster. The services' own calls are made by their workloads."""
+
+from contextlib import suppress
+
+from skep.controller.clusters import ClusterRegistry, Topology, unplaced
+from skep.controller.engines import StaticClusters
+from skep.controller.repository import SpecCatalog
+from skep.controller.stacks.history import stack_of
+from skep.controller.stacks.objects import StackObjects
+from skep.controller.workloads import CONTAINERS
+from skep.model.engine import Service
+from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
+from skep.model.spec import Key, Kind
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.state import Record, Role
+from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.planner.stack_deploy import ClusterFacts
+from skep.store.documents import SpecDocument
+
+
+class StackClusters:
+    """Locates stacks, prepares their clusters, and cleans up after them."""
+
+    def __init__(
+        self,
+        catalog: SpecCatalog,
+        topology: Topology,
+        clusters: ClusterRegistry,
+        static: StaticClusters,
+        objects: StackObjects,
+        controller: str,
+    ) -> None:
+        self._catalog, self._topology, self._clusters, self._static = catalog, topology, clusters, static
+        self.objects, self._controller = objects, controller
+
+    async def locate(self, document: SpecDocument, record: Record) -> str:
+        """The stack's cluster, or "" if that is ambiguous. A deployed stack stays where it is."""
+        return record.made_in or self._topology.cluster_of(document, await self._catalog.list(Kind.GROUP))
+
+    def is_static(self, cluster: str) -> bool:
+        return self._static.has(cluster)
+
+    async def prepare(self, document: SpecDocument, cluster: str) -> ClusterFacts:
+        """Create the missing networks, configs and secrets, and list the unmanaged services.
+
+        An unreachable cluster does not hold a deletion here: the workloads wait for it themselves.
+        """
+        try:
+            if why := unplaced(cluster, await self._clusters.names()):
+                raise NotReadyError(why)
+            problems = () if document.removed else await self.objects.ensure(stack_of(document.spec), cluster)
+            unmanaged = await self.unmanaged(document, cluster)
+        except (NotReadyError, UnavailableError) as error:
+            return ClusterFacts(hold="" if document.removed else str(error))
+        return ClusterFacts(
+            object_error="; ".join(problem.message for problem in problems),
+            needs_deploy=any(problem.needs_deploy for problem in problems),
+            unmanaged=tuple(sorted(service.name for service in unmanaged)),
+        )
+
+    async def _labelled(self, stack: str, cluster: str) -> list[Service]:
+        if self._static.has(cluster) and (await self._static.sight(cluster)).kind in CONTAINERS:
+            return []
+        try:
+            manager = await self._clusters.manager(cluster)
+            return list(await manager.services({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
+        except UnavailableError:
+            self._clusters.doubt(cluster)
+            raise
+
+    async def unmanaged(self, document: SpecDocument, cluster: str) -> list[Service]:
+        """The services with the stack's label that it does not declare, and that no workload or other skep manages."""
+        declared = {str(service.body["Name"]) for service in stack_of(document.spec).contents.services}
+        return [
+            service
+            for service in await self._labelled(document.key.name, cluster)
+            if service.name not in declared
+            and service.labels.get(CONTROLLER_LABEL, self._controller) == self._controller
+            and not await self._catalog.get(Key(Kind.WORKLOAD, service.labels.get(WORKLOAD_LABEL, service.name)))
+        ]
+
+    async def remove_service(self, cluster: str, service: Service) -> None:
+        with suppress(NotFoundError):
+            await (await self._clusters.manager(cluster)).remove_service(service.id)
+
+    async def remove_objects(self, key: Key, cluster: str, record: Record) -> str:
+        """Remove the networks, configs and secrets of a deleted stack. Returns the reason to retry, if any.
+
+        They stay if services that skep must not remove still belong to the stack.
+        """
+        if await self._is_gone(cluster, record):
+            return ""
+        try:
+            remaining = () if await self._labelled(key.name, cluster) else await self.objects.remove(key, cluster)
+        except (NotReadyError, UnavailableError) as error:
+            remaining = (str(error),) if record.made_in else ()
+        return f"{'; '.join(remaining)}. To stop waiting, run `skep stack free {key.name}`" if remaining else ""
+
+    async def _is_gone(self, cluster: str, record: Record) -> bool:
+        """Whether the cluster is deleted or being deleted. One that was removed from the settings may still exist."""
+        places = self._topology.places(await self._catalog.list(Kind.GROUP))
+        managers = [place for place in places if place.cluster == cluster and place.role is Role.MANAGER]
+        if managers:
+            return all(place.removed for place in managers)
+        return cluster not in self._clusters.standing() and not record.made_static

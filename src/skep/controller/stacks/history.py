@@ -1,0 +1,64 @@
+"""Chooses the deploy that a stack rolls back to."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import takewhile
+
+from skep.controller.revisions import revision_to
+from skep.model.errors import RefusedError
+from skep.model.spec import StackSpec
+from skep.model.state import Deploy, Revision, ServiceImage
+from skep.store.documents import SpecDocument, readable, spec_of
+
+
+def stack_of(text: bytes) -> StackSpec:
+    """Parse the stored text of a stack."""
+    spec = spec_of(text)
+    assert isinstance(spec, StackSpec)
+    return spec
+
+
+def current_deploy(document: SpecDocument) -> Deploy:
+    """The state of the newest generation's deploy."""
+    return (document.history[0].deploy if document.history else None) or Deploy()
+
+
+def successful(document: SpecDocument) -> list[Revision]:
+    """The earlier revisions whose deploys succeeded, newest first."""
+    return [one for one in readable(_since_deletion(document)[1:]) if one.deploy and one.deploy.succeeded]
+
+
+def _since_deletion(document: SpecDocument) -> list[Revision]:
+    return list(takewhile(lambda revision: not revision.removed, document.history))
+
+
+def differs(revision: Revision, spec: StackSpec, images: Sequence[ServiceImage]) -> bool:
+    """Whether a revision has other contents or images. The options of a deploy do not count."""
+    pinned = revision.deploy.images if revision.deploy else ()
+    has_same_images = {one.service: one.identity for one in pinned} == {one.service: one.identity for one in images}
+    return not has_same_images or stack_of(revision.spec).contents != spec.contents
+
+
+def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
+    """Return the revision `generation`, or else the last successful deploy that differs from the running one."""
+    if generation is not None:
+        revision = revision_to(document, generation)
+        if revision not in _since_deletion(document):
+            raise RefusedError(
+                f"{document.key} was deleted after revision {generation}, together with its configs and secrets. "
+                "Deploy the files of that revision instead"
+            )
+        return revision
+    deploy, spec = current_deploy(document), stack_of(document.spec)
+    for revision in successful(document):
+        if not deploy.succeeded or differs(revision, spec, deploy.images):
+            return revision
+    raise RefusedError(
+        f"{document.key} has no earlier successful deploy to roll back to. Choose a revision with `--to`"
+    )
+
+
+def restored(revision: Revision) -> tuple[StackSpec, Deploy]:
+    """The spec and deploy that return to a revision. They remove only the services that were added since."""
+    images = revision.deploy.images if revision.deploy else ()
+    return replace(stack_of(revision.spec), prune=False), Deploy(restores=revision.generation, images=images)

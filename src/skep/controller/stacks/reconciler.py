@@ -1,0 +1,357 @@
+"""Reconciles stacks: prepares the cluster, writes and deletes workloads, and rolls back a failed deploy.
+
+A stack needs no ledger. Each step is a single write, and each workload records the generation of the stack that wrote
+it. After a crash, the next plan therefore contains exactly the remaining steps.
+"""
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from weakref import WeakValueDictionary
+
+import structlog
+
+from skep.controller.preview import change_of
+from skep.controller.reconciler import AUTHOR, ReconcileResult, backup_hold
+from skep.controller.replica_views import Now
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
+from skep.controller.revisions import attribution, is_automatic, paused_by
+from skep.controller.stacks.cluster import StackClusters
+from skep.controller.stacks.history import current_deploy, differs, restored, stack_of, successful
+from skep.controller.stacks.views import with_services
+from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
+from skep.controller.views import key_view
+from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
+from skep.model.spec import Key
+from skep.model.state import Record, ServiceImage
+from skep.model.views import KeyView
+from skep.planner.stack_deploy import (
+    ClusterFacts,
+    StackFacts,
+    StackPlan,
+    deployed_elsewhere,
+    new_events,
+    plan_stack,
+    redeploy_reasons,
+)
+from skep.ports import Clock
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument, StackOwner
+
+log = structlog.get_logger()
+
+POLL_S = 1.0
+"""Interval of reconciles during a deploy or deletion. No event reports that a service has stayed up long enough."""
+
+CLUSTER_AGE_S = 10.0
+"""Every change of a workload wakes its stack. A prepared cluster is checked again only after this long."""
+
+RESOLVE_S = 10.0
+"""Time allowed to find out whether image tags have moved. After that, they are assumed to have moved."""
+
+
+@dataclass(frozen=True, slots=True)
+class WorkloadAccess:
+    """The parts of the workload controller that stacks use.
+
+    changed: wakes a workload after a write.
+    has_newer_image: whether resolving its tag again would change its image.
+    """
+
+    views: Callable[[Sequence[SpecDocument]], Awaitable[Sequence[KeyView]]]
+    changed: Callable[[Key], None]
+    has_newer_image: Callable[[SpecDocument], Awaitable[bool]]
+
+
+@dataclass(slots=True)
+class _ClusterCheck:
+    """The last check of a stack's cluster. `collected`: no unused object is left."""
+
+    generation: int
+    cluster: str
+    facts: ClusterFacts
+    at_s: float
+    collected: bool = False
+
+
+class StackReconciler:
+    """Reconciles stacks and reports their status."""
+
+    def __init__(
+        self,
+        catalog: SpecCatalog,
+        records: RecordRepository,
+        event_log: EventLog,
+        clusters: StackClusters,
+        workloads: WorkloadAccess,
+        clock: Clock,
+        rng: random.Random,
+    ) -> None:
+        self._catalog, self._records, self._event_log = catalog, records, event_log
+        self._clusters, self._workloads, self._clock, self._rng = clusters, workloads, clock, rng
+        self.owned = OwnedWorkloads(catalog)
+        self._checks: dict[Key, _ClusterCheck] = {}
+        self._errors: dict[Key, str] = {}
+        self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
+
+    async def reconcile(self, key: Key) -> ReconcileResult:
+        """Reconcile the stack once."""
+        try:
+            result = await self._reconcile(key)
+        except StaleTermError:
+            raise
+        except ConflictError:  # a user changed the stack or a workload meanwhile
+            result = ReconcileResult(POLL_S)
+        except SkepError as error:
+            self._errors[key] = str(error)
+            await self._event_log.flush()
+            raise
+        self._errors.pop(key, None)
+        await self._event_log.flush()
+        return result
+
+    async def _reconcile(self, key: Key) -> ReconcileResult:
+        document = await self._catalog.get(key)
+        if document is None:
+            await self.free_workloads(key)
+            await self._forget(key)
+            return ReconcileResult(over=True)
+        if document.fault:
+            raise RefusedError(document.fault)
+        record = await self._records.read(key)
+        check = await self._check_cluster(document, record)
+        if not (record.made_in or check.facts.hold or document.removed):
+            record = replace(record, made_in=check.cluster, made_static=self._clusters.is_static(check.cluster))
+            await self._records.write(record)
+        facts = await self._facts(document, record, check.cluster, check.facts)
+        if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
+            if not (hold := await self._clusters.remove_objects(key, check.cluster, record)):
+                return await self._finish_deletion(document)
+            facts = replace(facts, cluster=ClusterFacts(hold))
+        plan = plan_stack(facts, self._clock.wall_s())
+        if plan.failure and not deployed_elsewhere(facts) and await self._roll_back(document, plan.failure):
+            return ReconcileResult(0.0)
+        await self._act(document, check, plan)
+        if plan.ready:
+            record = await self._finish_deploy(document, record, check, facts)
+        await self._records.write(replace(record, observed_generation=document.generation, conditions=plan.conditions))
+        for event in new_events(facts, plan):
+            self._announce(key, event.reason, event.message)
+        return ReconcileResult(self._schedule(key, facts, plan, check))
+
+    def _schedule(self, key: Key, facts: StackFacts, plan: StackPlan, check: _ClusterCheck) -> float | None:
+        """Wake the workloads that may now have stayed up long enough, and return the delay until the next reconcile."""
+        if facts.succeeded:
+            return CLUSTER_AGE_S if facts.cluster.hold or (plan.ready and not check.collected) else None
+        unproven = {one.name: one.view for one in facts.services if one.view and one.view.unproven_s}
+        for service, view in unproven.items():
+            if view.observed_age_s >= view.unproven_s:
+                self._workloads.changed(workload_key(key.name, service))
+        return None if plan.failure and not unproven else POLL_S
+
+    # --- Observing
+
+    async def _check_cluster(self, document: SpecDocument, record: Record) -> _ClusterCheck:
+        key, last = document.key, self._checks.get(document.key)
+        if last and last.generation == document.generation:
+            is_urgent = last.facts.hold or last.facts.object_error
+            if self._clock.monotonic_s() - last.at_s < (POLL_S if is_urgent else CLUSTER_AGE_S):
+                return last
+        cluster = await self._clusters.locate(document, record)
+        if await self._records.is_restored(key, document.generation) and not current_deploy(document).succeeded:
+            facts = ClusterFacts(backup_hold(key))
+        else:
+            facts = await self._clusters.prepare(document, cluster)
+        check = self._checks[key] = _ClusterCheck(document.generation, cluster, facts, self._clock.monotonic_s())
+        return check
+
+    async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
+        owned, deploy = await self.owned.of(document.key.name), current_deploy(document)
+        views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
+        return StackFacts(
+            generation=document.generation,
+            services=await self.owned.facts(document, cluster, owned, views),
+            cluster=found,
+            # A deletion also removes unmanaged services, as `docker stack rm` does, if skep ever ran the stack.
+            prune=bool(record.settled) if document.removed else stack_of(document.spec).prune,
+            removed=document.removed,
+            paused=paused_by(document),
+            succeeded=deploy.succeeded,
+            restores=deploy.restores,
+            undone=document.history[0].why if is_automatic(document) else "",
+            conditions=record.conditions if record.observed_generation == document.generation else (),
+        )
+
+    async def _images(self, document: SpecDocument) -> tuple[ServiceImage, ...]:
+        """The images that the declared services are pinned to now."""
+        images = []
+        for service in stack_of(document.spec).contents.services:
+            pin = await self._records.glance(workload_key(document.key.name, service.name))
+            if pin.image:
+                images.append(ServiceImage(service.name, pin.image_spec, pin.image, pin.image_id, pin.platforms))
+        return tuple(images)
+
+    # --- Acting
+
+    def _lock(self, key: Key) -> asyncio.Lock:
+        """Keeps a deploy from writing workloads while the stack is being freed."""
+        return self._locks.setdefault(key, asyncio.Lock())
+
+    async def _require_current(self, document: SpecDocument) -> None:
+        if await self._catalog.get(document.key) != document:
+            raise ConflictError(f"{document.key} was changed by another request")
+
+    async def _act(self, document: SpecDocument, check: _ClusterCheck, plan: StackPlan) -> None:
+        key = document.key
+        if plan.remove_unmanaged:
+            for found in await self._clusters.unmanaged(document, check.cluster):
+                await self._require_current(document)
+                await self._clusters.remove_service(check.cluster, found)
+                self._announce(key, "Pruned", f"removed service {found.name}, which skep did not manage")
+            check.facts = replace(check.facts, unmanaged=())
+        author = Author(document.history[0].who, self._clock.wall_s(), f"generation {document.generation} of {key}")
+        async with self._lock(key):
+            for service in plan.remove:
+                await self._require_current(document)
+                workload = workload_key(key.name, service)
+                self._written("removed", await self._catalog.mark_removed(workload, author, term=self._records.term))
+            for service in plan.deploy:
+                await self._require_current(document)
+                await self._deploy(document, check.cluster, service, author)
+
+    async def _deploy(self, document: SpecDocument, cluster: str, service: str, author: Author) -> None:
+        """Store a new generation of the service's workload, even if it is unchanged.
+
+        This retries a failed release, resets its count, and takes it back from another tool.
+        """
+        spec, deploy = wanted_workloads(document.spec, cluster)[service], current_deploy(document)
+        image = next((one for one in deploy.images if one.service == service), None)
+        resolves = stack_of(document.spec).resolve_image == "always" or document.resolve == document.generation
+        before = await self._catalog.get(spec.key)
+        after = await self._catalog.write(
+            spec.key,
+            to_json(spec),
+            author,
+            uid=f"{self._rng.getrandbits(64):016x}",
+            adopt=document.adopt,
+            again=True,
+            resolve=image is not None or (resolves and not deploy.restores),
+            owner=StackOwner(document.key.name, document.generation, image),
+            term=self._records.term,
+        )
+        if before is not None and not before.removed and before.spec == after.spec:
+            self._workloads.changed(after.key)
+        else:
+            self._written(change_of(before, after), after)
+
+    def _written(self, change: str, workload: SpecDocument) -> None:
+        by = attribution(workload.history[0].who, workload.history[0].why)
+        self._announce(workload.key, change.capitalize(), f"generation {workload.generation} {by}")
+        self._workloads.changed(workload.key)
+
+    def _announce(self, key: Key, reason: str, message: str) -> None:
+        self._event_log.say(key, reason, message)
+        log.info("news", key=str(key), reason=reason, text=message)
+
+    async def _roll_back(self, document: SpecDocument, failure: str) -> bool:
+        """Return to the last successful deploy, if that is asked for and possible. A rollback is never rolled back."""
+        spec, target = stack_of(document.spec), next(iter(successful(document)), None)
+        if not spec.rollback_on_failure or document.paused or current_deploy(document).restores or target is None:
+            return False
+        if not differs(target, spec, await self._images(document)):
+            return False
+        earlier, deploy = restored(target)
+        author = Author(AUTHOR, self._clock.wall_s(), f"generation {document.generation} failed: {failure}")
+        after = await self._catalog.undo(document, to_json(earlier), author, self._records.term, deploy)
+        self._announce(after.key, "RolledBack", f"generation {after.generation} {attribution(AUTHOR, author.why)}")
+        return True
+
+    async def _finish_deploy(
+        self, document: SpecDocument, record: Record, check: _ClusterCheck, facts: StackFacts
+    ) -> Record:
+        """Remove unused objects, and store the images of a successful deploy for rollbacks.
+
+        `Record.begun` is the last generation whose objects were pruned. A restored stack removes nothing, because it
+        does not know the revisions after the backup.
+        """
+        key, generation = document.key, document.generation
+        if await self._records.is_restored(key, generation):
+            check.collected = True
+        elif not check.collected:
+            with suppress(NotReadyError, UnavailableError):
+                prune = facts.prune and record.begun != generation
+                check.collected = not await self._clusters.objects.collect(key, check.cluster, prune=prune)
+            record = replace(record, begun=generation) if check.collected else record
+        if not facts.succeeded:
+            deploy = replace(current_deploy(document), succeeded=True, images=await self._images(document))
+            await self._catalog.set_deploy(document, deploy, self._records.term)
+        return replace(record, settled=generation)
+
+    async def _finish_deletion(self, document: SpecDocument) -> ReconcileResult:
+        await self._require_current(document)
+        await self._forget(document.key)
+        if not await self._catalog.forget(document.key, document.generation):
+            return ReconcileResult(0.0)
+        self._announce(document.key, "Removed", "deletion complete")
+        return ReconcileResult(over=True)
+
+    async def _forget(self, key: Key) -> None:
+        self._checks.pop(key, None)
+        self._clusters.objects.forget(key)
+        await self._records.confirm(key)
+        await self._records.erase(key)
+
+    async def free_workloads(self, key: Key) -> None:
+        """Free the workloads of a freed stack. A start of skep repeats this, in case a crash interrupted it."""
+        async with self._lock(key):
+            while await self._catalog.get(key) is None and (owned := await self.owned.of(key.name)):
+                workload = next(iter(owned.values()))
+                if await self._catalog.free(workload):
+                    await self._records.let_go(workload.key)
+                    self._announce(workload.key, "Freed", f"generation {workload.generation}, together with {key}")
+                    self._workloads.changed(workload.key)
+
+    # --- Requests
+
+    async def _last_facts(self, document: SpecDocument, record: Record) -> tuple[str, StackFacts]:
+        """The cluster, and the current facts as far as they are known without calling it."""
+        check, cluster = self._checks.get(document.key), await self._clusters.locate(document, record)
+        return cluster, await self._facts(document, record, cluster, check.facts if check else ClusterFacts())
+
+    async def view(self, document: SpecDocument) -> KeyView:
+        """The stack's status, from the current views of its workloads."""
+        record, now = await self._records.glance(document.key), Now(self._clock.monotonic_s(), self._clock.wall_s())
+        cluster, facts = await self._last_facts(document, record)
+        view = replace(key_view(document, record, None, now, self._errors.get(document.key, "")), cluster=cluster)
+        counts = {name: spec.count for name, spec in wanted_workloads(document.spec, cluster).items()}
+        return with_services(view, facts, plan_stack(facts, now.wall_s), counts)
+
+    async def redeploy_reasons(self, document: SpecDocument) -> tuple[str, ...]:
+        """The reasons why deploying the stored spec again would change something."""
+        cluster, facts = await self._last_facts(document, await self._records.glance(document.key))
+        with suppress(SkepError):
+            unmanaged = await self._clusters.unmanaged(document, cluster) if facts.prune else ()
+            facts = replace(facts, cluster=replace(facts.cluster, unmanaged=tuple(one.name for one in unmanaged)))
+        reasons = list(redeploy_reasons(facts, plan_stack(facts, self._clock.wall_s())))
+        if not facts.succeeded and await self._records.is_restored(document.key, document.generation):
+            reasons.append("the restored backup was made during a deploy")
+        wanted, owned = wanted_workloads(document.spec, cluster), await self.owned.of(document.key.name)
+        deployed = {name: one for name, one in owned.items() if one.owner and one.owner.generation == facts.generation}
+        scaled = (name for name, one in deployed.items() if name in wanted and one.spec != to_json(wanted[name]))
+        reasons += [f"service {name} was scaled" for name in scaled]
+        if not reasons and stack_of(document.spec).resolve_image == "always":
+            return await self._newer_images(deployed)
+        return tuple(reasons)
+
+    async def _newer_images(self, workloads: Mapping[str, SpecDocument]) -> tuple[str, ...]:
+        async def reason(service: str) -> str:
+            try:
+                async with asyncio.timeout(RESOLVE_S):
+                    is_newer = await self._workloads.has_newer_image(workloads[service])
+            except (SkepError, TimeoutError):
+                return f"service {service} may have a newer image"
+            return f"service {service} has a newer image" if is_newer else ""
+
+        return tuple(filter(None, await asyncio.gather(*map(reason, workloads))))

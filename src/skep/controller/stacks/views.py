@@ -1,0 +1,60 @@
+"""Builds the status view of a stack, with a row for each service."""
+
+from dataclasses import replace
+
+from skep.model.views import KeyView, MemberView
+from skep.planner.stack_deploy import UP, ServiceFacts, ServiceState, ServiceStatus, StackFacts, StackPlan, trouble
+
+_ACTIVE = (ServiceState.DEPLOYING, ServiceState.DEGRADED, ServiceState.REMOVING)
+
+
+def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dict[str, int]) -> KeyView:
+    """Add the services to a stack's view. `counts` are their declared numbers of replicas.
+
+    The view is as old as the oldest observation of its workloads.
+    """
+    rows = [_row(view.name, one, plan.services[one.name], counts.get(one.name, 0)) for one in facts.services]
+    rows += [_unmanaged_row(view.name, name) for name in facts.cluster.unmanaged]
+    workloads = [one.view for one in facts.services if one.view and (one.declared or facts.removed)]
+    troubled = {one.name for one in workloads if trouble(one)}
+    active = sorted((row for row in rows if row.life in _ACTIVE), key=lambda row: row.id not in troubled)
+    waiting = (f"{row.slot} {row.detail}" for row in rows if row.life == ServiceState.WAITING and row.detail)
+    converged = plan.ready and facts.succeeded and view.observed_generation >= view.generation and not view.waiting
+    return replace(
+        view,
+        current=len(workloads),
+        ready=sum(row.life in UP for row in rows),
+        outdated=sum(not row.current for row in rows),
+        completed=sum(row.life == ServiceState.COMPLETED for row in rows),
+        converged=converged,
+        unproven_s=max((one.unproven_s for one in workloads if converged), default=0.0),
+        members=tuple(rows),
+        doing=tuple(f"{row.slot}: {row.detail or row.life}" for row in active),
+        waiting=(*view.waiting, *waiting),
+        observed_age_s=max((0.0, *(one.observed_age_s for one in workloads))),
+    )
+
+
+def _row(stack: str, service: ServiceFacts, status: ServiceStatus, count: int) -> MemberView:
+    view = service.view
+    return MemberView(
+        id=f"{stack}_{service.name}",
+        slot=service.name,
+        life=status.state.value,
+        health="unknown" if view is None else "healthy" if view.converged else "unhealthy",
+        current=view is None or not (view.outdated or status.state is ServiceState.WAITING),
+        running=view.ready if view else 0,
+        wanted=view.desired if view else count,
+        detail=status.detail,
+    )
+
+
+def _unmanaged_row(stack: str, name: str) -> MemberView:
+    return MemberView(
+        id=name,
+        slot=name.removeprefix(f"{stack}_"),
+        life=ServiceState.UNMANAGED.value,
+        health="unknown",
+        wanted=0,
+        detail="not in the stack file, and not managed by skep",
+    )

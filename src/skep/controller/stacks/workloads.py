@@ -1,0 +1,109 @@
+"""The workloads of a stack: those that it should have, and those that it has."""
+
+from collections.abc import Mapping, Sequence
+from copy import deepcopy
+from dataclasses import replace
+from functools import lru_cache
+
+from skep.controller.repository import SpecCatalog
+from skep.controller.stacks.history import stack_of
+from skep.model.json import list_at, value_at
+from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.stack import StackContents, StackService
+from skep.model.views import KeyView
+from skep.planner.stack_deploy import ServiceFacts
+from skep.specs.stack_service import workload_of
+from skep.store.documents import SpecDocument, spec_of
+
+
+def workloads_of(stack: StackSpec, cluster: str) -> tuple[WorkloadSpec, ...]:
+    """The workload of each service, in order. They refer to the deployed versions of configs and secrets."""
+    services = (_with_deployed_names(service, stack.contents) for service in stack.contents.services)
+    return tuple(workload_of(service, stack.name, cluster, stack.resolve_image) for service in services)
+
+
+def _with_deployed_names(service: StackService, contents: StackContents) -> StackService:
+    body = deepcopy(service.body)
+    container = value_at(body, "TaskTemplate", "ContainerSpec")
+    for references, field, declared in (
+        (list_at(container, "Secrets"), "SecretName", contents.secrets),
+        (list_at(container, "Configs"), "ConfigName", contents.configs),
+        ([value_at(container, "Privileges", "CredentialSpec")], "Config", contents.configs),
+    ):
+        names = {data.name: data.deployed_as for data in declared}
+        for reference in references:
+            if isinstance(reference, dict) and (name := names.get(str(reference.get(field)))):
+                reference[field] = name
+    return replace(service, body=body)
+
+
+@lru_cache(maxsize=256)
+def wanted_workloads(text: bytes, cluster: str) -> Mapping[str, WorkloadSpec]:
+    """The workloads of a stored stack, by service."""
+    stack = stack_of(text)
+    return dict(zip((one.name for one in stack.contents.services), workloads_of(stack, cluster), strict=True))
+
+
+def workload_key(stack: str, service: str) -> Key:
+    """The key of a service's workload."""
+    return Key(Kind.WORKLOAD, f"{stack}_{service}")
+
+
+class OwnedWorkloads:
+    """An index of the stored workloads by stack. It is rebuilt when the catalog changes."""
+
+    def __init__(self, catalog: SpecCatalog) -> None:
+        self._catalog = catalog
+        self._listed: Sequence[SpecDocument] = ()
+        self._by_stack: dict[str, dict[str, SpecDocument]] = {}
+
+    async def of(self, stack: str) -> Mapping[str, SpecDocument]:
+        """The stack's workloads, by service."""
+        listed = await self._catalog.list(Kind.WORKLOAD)
+        if listed is not self._listed:
+            self._listed, self._by_stack = listed, {}
+            for one in listed:
+                if one.owner:
+                    service = one.key.name.removeprefix(f"{one.owner.stack}_")
+                    self._by_stack.setdefault(one.owner.stack, {})[service] = one
+        return self._by_stack.get(stack, {})
+
+    async def facts(
+        self, stack: SpecDocument, cluster: str, owned: Mapping[str, SpecDocument], views: Mapping[str, KeyView]
+    ) -> tuple[ServiceFacts, ...]:
+        """The planner's input for each declared or owned service. `views` go by workload name."""
+        wanted = {} if stack.removed else wanted_workloads(stack.spec, cluster)
+        dependencies = {one.name: one.depends_on for one in stack_of(stack.spec).contents.services}
+        facts = []
+        for name in sorted({*wanted, *owned}):
+            stored = owned.get(name)
+            spec = wanted.get(name) or spec_of(owned[name].spec)
+            assert isinstance(spec, WorkloadSpec)
+            facts.append(
+                ServiceFacts(
+                    name,
+                    declared=name in wanted,
+                    depends_on=dependencies.get(name, ()),
+                    view=views.get(spec.name),
+                    generation=stored.owner.generation if stored and stored.owner else 0,
+                    written_s=stored.history[0].when_s if stored and stored.history else 0.0,
+                    claims=_claims(spec),
+                    conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),
+                )
+            )
+        return tuple(facts)
+
+
+def _claims(spec: WorkloadSpec) -> frozenset[str]:
+    ports = (f"port {port.published}/{port.protocol}" for port in spec.ports if port.published)
+    volumes = (f"volume {mount.source}" for mount in spec.mounts if mount.source and not mount.read_only)
+    return frozenset((*ports, *volumes))
+
+
+def _conflict(stack: SpecDocument, other: SpecDocument | None) -> str:
+    if other is None or other.removed:
+        return ""
+    if other.owner:
+        is_own = other.owner.stack == stack.key.name
+        return "" if is_own else f"{other.key} belongs to stack {other.owner.stack}. Rename the service"
+    return "" if stack.adopt else f"{other.key} already exists. Delete it, or deploy the stack with --adopt"
