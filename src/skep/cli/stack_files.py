@@ -1,0 +1,132 @@
+"""Finds and reads stack files, and implements `skep stack render`."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import sys
+from pathlib import Path
+
+from skep.cli.commands import split_commas
+from skep.cli.output import Failure, emit, plain
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from skep.specs.compose.reader import Stack
+
+DEFAULT_NAMES = tuple(
+    f"{stem}.{suffix}" for stem in ("stack", "docker-stack", "compose", "docker-compose") for suffix in ("yaml", "yml")
+)
+"""The names of a directory's stack file, in order of preference."""
+
+_FIRST_CONTENT = re.compile(r"^(?!---|%)( *)([^\s#])", re.MULTILINE)
+_STACK_KEY = r"""["']?(?:services|include)["']?[ \t]*:"""
+_FLOW_TOKEN = re.compile(rf"""(?P<key>{_STACK_KEY})|"(?:[^"\\]|\\.)*+"?|'[^']*'|#.*|[\w.-]+|[{{}}]""")
+
+
+def render(
+    names: tuple[str, ...], name: str | None, env_files: tuple[str, ...], profiles: tuple[str, ...], form: str
+) -> None:
+    """Validate stack files and print their Engine API requests.
+
+    Prints the networks, configs, secrets and services as `docker stack deploy` would send them. Needs no server and no
+    Docker, so the IDs of configs and secrets are placeholders. NAME defaults to `name` in the file. Warnings go to
+    stderr. Alias: config.
+
+    The output includes the values of secrets, in base64, and of variables. Keep it out of CI logs.
+
+    \b
+    Examples:
+      skep stack render -c stack.yml shop
+      skep stack render -c stack.yml -c production.yml shop -o yaml
+      skep stack render -c . --env-file production.env shop > /dev/null
+    """
+    from skep.specs.compose.reader import create_requests  # noqa: PLC0415 - slow to import
+
+    stack = load_stack(split_commas(names), name, env_files=env_files, profiles=profiles)
+    emit(create_requests(stack.contents), form, list)
+
+
+def load_stack(
+    paths: Sequence[str],
+    name: str | None,
+    *,
+    env_files: Sequence[str] = (),
+    profiles: Sequence[str] = (),
+    stdin: bytes | None = None,
+) -> Stack:
+    """Read a stack from files, directories or `-`, and print its warnings. Pass `stdin` if it was already read."""
+    from skep.model.errors import InvalidError  # noqa: PLC0415 - slow to import
+    from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host  # noqa: PLC0415
+    from skep.specs.compose.reader import read_stack  # noqa: PLC0415
+
+    def read(path: str) -> bytes:
+        if path != STDIN:
+            with Path(path).open("rb") as file:
+                return file.read(FILE_BYTES_MAX + 1)
+        if sys.stdin is None:
+            raise OSError(errno.EBADF, "it is closed")
+        return sys.stdin.buffer.read(FILE_BYTES_MAX + 1) if stdin is None else stdin
+
+    try:
+        files = [_stack_file(path) for path in paths]
+        host = Host(read, dict(os.environ), _working_directory())
+        stack = read_stack(files, name, host, env_files=env_files, profiles=profiles)
+    except OSError as error:
+        raise Failure(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error
+    except InvalidError as error:
+        heading = [f"{len(error.faults)} errors:"] if len(error.faults) > 1 else []
+        raise Failure("\n".join(heading + [plain(str(fault)) for fault in error.faults])) from error
+    for warning in stack.warnings:
+        _warn(str(warning))
+    return stack
+
+
+def is_stack_file(text: str) -> bool:
+    """Whether YAML or JSON text has the top-level key `services` or `include`. Works on invalid text too."""
+    text = text.removeprefix("\ufeff")
+    first = _FIRST_CONTENT.search(text)
+    if first is None:
+        return False
+    if first[2] != "{":
+        return re.search(rf"^{first[1]}{_STACK_KEY}", text, re.MULTILINE) is not None
+    depth = 0
+    for token in _FLOW_TOKEN.finditer(text, first.start()):
+        if token["key"] and depth == 1:
+            return True
+        depth += {"{": 1, "}": -1}.get(token[0], 0)
+    return False
+
+
+def _warn(message: str) -> None:
+    sys.stderr.write(f"skep: warning: {plain(message)}\n")
+
+
+def _working_directory() -> str:
+    """Prefer $PWD, as Docker does. Resolving its symbolic links would change the sources of bind mounts."""
+    logical = Path(os.environ.get("PWD", ""))
+    return str(logical if logical.is_absolute() and os.path.realpath(logical) == str(Path.cwd()) else Path.cwd())
+
+
+def _stack_file(path: str) -> str:
+    """A directory stands for its stack file."""
+    if not path:
+        raise Failure("the name of a stack file is empty")
+    if path == "-" or not Path(path).is_dir():
+        return path
+    files = {
+        file.name: file for file in sorted(Path(path).iterdir()) if file.suffix in (".yaml", ".yml") and file.is_file()
+    }
+    main = next((files[name] for name in DEFAULT_NAMES if name in files), None)
+    candidates = [file for file in files.values() if is_stack_file(file.read_text(errors="replace"))]
+    if main is None and not candidates:
+        raise Failure(f"{path} contains no stack file such as stack.yml or compose.yaml")
+    if main is None and len(candidates) > 1:
+        raise Failure(f"{path} contains several stack files; name the ones to use: {', '.join(map(str, candidates))}")
+    main = main or candidates[0]
+    if others := [file.name for file in candidates if file != main]:
+        _warn(f"using {main}; to merge {', '.join(others)} as well, name each file")
+    return str(main)

@@ -1,0 +1,116 @@
+"""Translates the keys that only a plain Engine supports into workload fields.
+
+A Swarm ignores these keys, so an unusable value is only a warning: the file must still deploy there.
+"""
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from skep.model.errors import InvalidError
+from skep.model.json import Json, JsonObject
+from skep.model.stack import StackService
+from skep.specs.compose import scalars
+from skep.specs.compose.bodies import omit_empty, renamed
+from skep.specs.compose.report import VALUES, Place, Report
+from skep.specs.compose.shapes import Section
+
+VALIDATION_COST = 20
+"""Validating a workload field takes about as long as reading this many values."""
+
+_DEVICE = {"source": "Source", "target": "Target", "permissions": "Permissions"}
+_PORT = {"target": "Target", "published": "Published", "protocol": "Protocol", "host_ip": "HostIP"}
+_TMPFS_OPTIONS = frozenset({"", "size", "mode", "ro", "rw", "noexec", "nosuid", "nodev"})
+"""The options that a tmpfs mount can express or has by default."""
+
+
+def _tmpfs_options(entry: str) -> dict[str, str]:
+    return dict(option.partition("=")[::2] for option in entry.partition(":")[2].split(","))
+
+
+def _tmpfs(entry: str) -> Json:
+    options = _tmpfs_options(entry)
+    size, mode = scalars.size(options.get("size", "0")), int(options.get("mode", "0"), 8)
+    octal = mode and f"0o{mode:o}"
+    return omit_empty(Type="tmpfs", Target=entry.partition(":")[0], Size=size, Mode=octal, ReadOnly="ro" in options)
+
+
+def _network_mode(mode: str) -> Json:
+    if mode not in ("host", "none", "bridge"):
+        raise ValueError("unsupported network mode")
+    return [mode]
+
+
+_KEYS: dict[str, tuple[str, Callable[[Any], Json], str]] = {
+    "devices": ("Devices", lambda entries: [renamed(one, _DEVICE) for one in entries], "paths such as /dev/fuse"),
+    "ipc": ("IpcMode", str, "host, private, shareable or none"),
+    "network_mode": ("Networks", _network_mode, "host, none or bridge"),
+    "pid": ("PidMode", str, "host"),
+    "privileged": ("Privileged", bool, "true or false"),
+    "security_opt": ("SecurityOptions", lambda entries: list(dict.fromkeys(entries)), "options such as label=disable"),
+    "shm_size": ("ShmSize", scalars.size, "a size such as 256m"),
+    "tmpfs": ("Mounts", lambda entries: [_tmpfs(one) for one in entries], "entries such as /run:size=64m,mode=755"),
+}
+"""For each key: the workload field, the conversion, and the supported values."""
+_SWARM_ALTERNATIVES = {
+    "network_mode": "attach an external network such as host",
+    "privileged": "use cap_add",
+    "shm_size": "mount a volume of type tmpfs at /dev/shm",
+    "tmpfs": "mount a volume of type tmpfs",
+}
+
+
+def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonObject:
+    """The `engine_only` fields of a service, with a warning for each one that a Swarm ignores."""
+    fields = dict(_simple_fields(service, report))
+    if any(_tmpfs_options(entry).keys() - _TMPFS_OPTIONS for entry in service.get("tmpfs", ())):
+        report.warn(service.at("tmpfs"), "on a plain Engine, options other than size, mode and ro are ignored")
+    if "restart" in service and service["restart"][0] == "no":
+        fields["Restart"] = "none"
+        report.warn(service.at("restart"), "ignored on a Swarm; there, set deploy.restart_policy.condition to none")
+    if bound := [port for port in service.get("ports", ()) if port.get("host_ip")]:
+        for port in bound:
+            report.warn(port.place, "on a Swarm, the host address is ignored and the port is open on all addresses")
+        ports = [renamed(port, _PORT) for port in service["ports"]]
+        if _is_valid("Ports", ports, service.at("ports"), report):
+            fields["Ports"] = ports
+        else:
+            message = "on a plain Engine, the host addresses are ignored too, because ports conflict or are invalid"
+            report.warn(service.at("ports"), message)
+    if gpus is not None:
+        fields["GPUs"] = omit_empty(
+            Count=None if gpus.get("device_ids") else gpus.get("count", "all"),
+            DeviceIDs=gpus.get("device_ids"),
+            Driver=gpus.get("driver"),
+            Capabilities=[name for name in gpus.get("capabilities", ()) if name != "gpu"],
+        )
+        if not _is_valid("GPUs", fields["GPUs"], gpus.place, report):
+            report.error(gpus.place, "has an invalid count, device ID, driver or capability")
+    return fields
+
+
+def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json]]:
+    for key, (field, convert, supported) in _KEYS.items():
+        if not service.get(key):
+            continue
+        try:
+            value = convert(service[key])
+        except ValueError:
+            value = None
+        if value is not None and _is_valid(field, value, service.at(key), report):
+            hint = f"there, {_SWARM_ALTERNATIVES[key]}" if key in _SWARM_ALTERNATIVES else "it needs a plain Engine"
+            report.warn(service.at(key), f"ignored on a Swarm; {hint}")
+            yield field, value
+        else:
+            report.warn(service.at(key), f"ignored: a Swarm has no such setting, and a plain Engine takes {supported}")
+
+
+def _is_valid(field: str, value: Json, place: Place, report: Report) -> bool:
+    """Whether the server accepts this field."""
+    from skep.specs.stack_service import workload_of  # noqa: PLC0415 - slow to import, and most stacks do not need it
+
+    report.count(VALUES, VALIDATION_COST * (len(value) if isinstance(value, list) else 1), place)
+    try:
+        workload_of(StackService("service", {}, engine_only={field: value}), "stack", "")
+    except InvalidError:
+        return False
+    return True

@@ -1,0 +1,74 @@
+"""Access to files and environment variables. The caller supplies both, so the reader itself does no I/O."""
+
+import codecs
+import posixpath
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
+
+STDIN = "-"
+FILE_BYTES_MAX = 1024 * 1024
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """The machine that has the stack files.
+
+    read: returns the content of an absolute path or of `-`, or raises OSError. It may stop once it has read more
+        than FILE_BYTES_MAX.
+    directory: the absolute path of the working directory.
+    """
+
+    read: Callable[[str], bytes]
+    environment: Mapping[str, str] = field(repr=False)
+    directory: str
+
+
+def absolute(directory: str, path: str) -> str:
+    """Resolve a relative path. Like Docker, leave an absolute path exactly as written."""
+    return path if path.startswith("/") else posixpath.normpath(posixpath.join(directory, path))
+
+
+class Files:
+    """Reads each file once, and reports a failure at the place that refers to the file."""
+
+    def __init__(self, host: Host, report: Report) -> None:
+        self._host = host
+        self._report = report
+        self._contents: dict[str, bytes] = {}
+
+    def name(self, path: str) -> str:
+        """The name of a file in messages."""
+        return "standard input" if path == STDIN else path.removeprefix(self._host.directory.rstrip("/") + "/")
+
+    def content(self, path: str, place: Place, *, required: bool = True) -> bytes | None:
+        """The bytes of a file, or None if it can't be read."""
+        failed = f"can't read {place.quote(self.name(path))}"
+        if path not in self._contents:
+            self._report.count(FILES, 1, place)
+            try:
+                self._contents[path] = self._host.read(path)
+            except OSError as error:
+                if required or not isinstance(error, FileNotFoundError | IsADirectoryError):
+                    self._report.error(place, f"{failed}: {error.strerror or 'no such file'}")
+                return None
+        content = self._contents[path]
+        self._report.count(DATA_BYTES, len(content), place)
+        if len(content) > FILE_BYTES_MAX:
+            self._report.error(place, f"{failed}: it is larger than 1 MiB")
+            return None
+        return content
+
+    def text(self, path: str, place: Place, *, required: bool = True) -> str | None:
+        """The text of a file in UTF-8, or in UTF-16 with a byte order mark as PowerShell writes it."""
+        content = self.content(path, place, required=required)
+        if content is None:
+            return None
+        encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
+        try:
+            return content.decode(encoding).replace("\r\n", "\n")
+        except UnicodeDecodeError as error:
+            line = content.count(b"\n", 0, error.start) + 1
+            self._report.error(Place(self.name(path), line), "invalid character; save the file as UTF-8")
+            return None

@@ -1,0 +1,137 @@
+"""Merges validated sections. Several `-c` files merge by Docker's rules; `extends` and `include` by Compose's."""
+
+from collections.abc import Callable, Hashable
+from typing import Any
+
+from skep.specs.compose.report import VALUES, Place, Report
+from skep.specs.compose.shapes import Section
+
+OBJECT_KINDS = ("networks", "volumes", "configs", "secrets")
+
+Path = tuple[str, ...]
+"""The keys that lead to a value, starting below the service or object."""
+
+_COMPOSE_IDENTITY: dict[Path, Callable[[Section], Hashable]] = {
+    ("ports",): lambda one: (one.get("host_ip", ""), one["published"], one.get("target"), one.get("protocol", "tcp")),
+    ("volumes",): lambda one: one.get("target"),
+    **dict.fromkeys([("configs",), ("secrets",), ("devices",)], lambda one: one.get("target") or one["source"]),
+}
+_DOCKER_IDENTITY = {"ports": "published", "volumes": "target", "configs": "source", "secrets": "source"}
+_COMMANDS = (("command",), ("entrypoint",))
+_HEALTH_TEST = ("healthcheck", "test")
+_STRING_MAPS = (("labels",), ("deploy", "labels"), ("sysctls",), ("logging", "options"))
+_ZERO_OVERRIDES = frozenset({"replicas", "parallelism", "max_attempts", "retries", "scale", "required", "soft", "hard"})
+_HINT = "as in docker stack deploy; use !override to replace the earlier value"
+
+
+class ComposeMerger:
+    """Later values win, mappings merge, and lists are joined without duplicates. The arguments stay unchanged."""
+
+    def __init__(self, report: Report) -> None:
+        self._report = report
+
+    def project(self, base: Section, override: Section) -> Section:
+        """Merge two files."""
+
+        def top_level(kind: str, old: Any, new: Any) -> Any:
+            if not isinstance(new, Section):
+                return old + new if kind == "include" else new
+            merge = self.service if kind == "services" else self._object
+            return self._entries(old, new, lambda _, first, second: merge(first, second))
+
+        return self._entries(base, override, top_level)
+
+    def service(self, base: Section, override: Section) -> Section:
+        """Merge two definitions of a service."""
+        return self._section(base, override, ())
+
+    def _object(self, base: Section, override: Section) -> Section:
+        return self._section(base, override, ())
+
+    def _entries(self, base: Section, override: Section, merge: Callable[[str, Any, Any], Any]) -> Section:
+        self._report.count(VALUES, len(base.places), override.place)
+        merged = base.without(*override.replaced)
+        merged.places |= override.places
+        merged.replaced = dict(override.replaced)
+        for key, value in override.items():
+            result = merge(key, merged[key], value) if key in merged else value
+            merged.put(key, result, base.at(key) if key in merged and result is merged[key] else override.at(key))
+        return merged
+
+    def _section(self, base: Section, override: Section, path: Path) -> Section:
+        if path == ("logging",) and len({base.get("driver"), override.get("driver")} - {None, ""}) > 1:
+            return override
+        return self._entries(
+            base, override, lambda key, old, new: self._value(old, new, (*path, key), override.at(key))
+        )
+
+    def _value(self, old: Any, new: Any, path: Path, place: Place) -> Any:
+        if isinstance(old, Section) and isinstance(new, Section):
+            return self._section(old, new, path)
+        if isinstance(new, list) and path not in (*_COMMANDS, _HEALTH_TEST):
+            identity = _COMPOSE_IDENTITY.get(path, repr)
+            return list({identity(item): item for item in old + new}.values())
+        return new
+
+
+class DockerMerger(ComposeMerger):
+    """Reproduces `docker stack deploy`, and warns wherever it drops a value that the user probably wanted."""
+
+    def service(self, base: Section, override: Section) -> Section:
+        """Merge two definitions of a service. Docker sorts the keyed lists even if only `base` has them."""
+        merged = super().service(base, override)
+        for key, identity in _DOCKER_IDENTITY.items():
+            if base.get(key) and key not in override.replaced:
+                entries = self._by(identity, base[key]) | self._by(identity, override.get(key, []))
+                merged[key] = [entries[one] for one in sorted(entries)]
+        return merged
+
+    def _by(self, identity: str, entries: list[Section]) -> dict[Any, Section]:
+        found: dict[Any, Section] = {}
+        for entry in entries:
+            if earlier := found.get(entry.get(identity, "")):
+                message = f"ignored: merging files keeps one entry for each value of {identity}, {_HINT}"
+                self._report.warn(earlier.place, message)
+            found[entry.get(identity, "")] = entry
+        return found
+
+    def _object(self, base: Section, override: Section) -> Section:
+        for key in base:
+            if key not in override:
+                self._report.warn(base.at(key), f"ignored: {override.place.file} replaces the whole definition")
+        return override
+
+    def _entries(self, base: Section, override: Section, merge: Callable[[str, Any, Any], Any]) -> Section:
+        for key, place in override.replaced.items():
+            if key in base:
+                self._report.differs(place, "the tag discards the earlier value", "ignores !reset and !override")
+        return super()._entries(base, override, merge)
+
+    def _section(self, base: Section, override: Section, path: Path) -> Section:
+        merged = super()._section(base, override, path)
+        if path == ("logging",) and merged is not override and "options" not in {*base, *override.replaced}:
+            return self._keep(base, merged, "options")
+        if len(path) == 2 and path[0] == "networks" and base.places and override.places:
+            merged["aliases"] = override.get("aliases", [])
+            return merged if "driver_opts" in override.replaced else self._keep(base, merged, "driver_opts")
+        return merged
+
+    def _keep(self, base: Section, merged: Section, key: str) -> Section:
+        """Undo the merge of one key."""
+        if merged.section(key) != base.section(key):
+            self._report.warn(merged.at(key), f"ignored when merging files, {_HINT}")
+            merged = merged.without(key)
+            if key in base:
+                merged.put(key, base[key], base.at(key))
+        return merged
+
+    def _value(self, old: Any, new: Any, path: Path, place: Place) -> Any:
+        if isinstance(new, Section) or path == ("devices",):
+            return super()._value(old, new, path, place)
+        may_be_empty = path[:-1] in _STRING_MAPS or (isinstance(new, int) and path[-1] in _ZERO_OVERRIDES)
+        if old and not new and not may_be_empty:
+            self._report.warn(place, f"ignored: an empty, zero or false value does not override, {_HINT}")
+            return old
+        if path == _HEALTH_TEST and old:
+            self._report.warn(place, f"is appended to the earlier test, {_HINT}")
+        return old + new if isinstance(new, list) and path not in _COMMANDS else new

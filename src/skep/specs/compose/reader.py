@@ -1,0 +1,104 @@
+"""Reads stack files into the contents of a stack, and shows those as Engine API requests."""
+
+import base64
+import copy
+import hashlib
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from skep.model.errors import Fault
+from skep.model.json import JsonObject
+from skep.model.stack import StackContents, StackData
+from skep.specs.compose import objects
+from skep.specs.compose.bodies import Namespace, omit_empty
+from skep.specs.compose.dependencies import dependencies
+from skep.specs.compose.host import Files, Host
+from skep.specs.compose.loader import Loader
+from skep.specs.compose.report import Place, Report
+from skep.specs.compose.service import stack_service
+from skep.specs.compose.shapes import Section
+from skep.specs.short_forms import name_fault
+
+ID_LENGTH = 25
+
+
+@dataclass(frozen=True, slots=True)
+class Stack:
+    """The result of reading stack files."""
+
+    name: str
+    contents: StackContents
+    warnings: tuple[Fault, ...]
+
+
+def read_stack(
+    files: Sequence[str], name: str | None, host: Host, *, env_files: Sequence[str] = (), profiles: Sequence[str] = ()
+) -> Stack:
+    """Read and merge stack files. Raises InvalidError with all errors. `name` overrides the files' top-level name."""
+    report = Report()
+    if not files:
+        report.abort(Place(), "no stack file was given")
+    sources = Files(host, report)
+    project = Loader(host, sources, report, profiles).load(files, env_files)
+    namespace = Namespace(_stack_name(name, project, report), project, report)
+    depends_on = dependencies(project, report)
+    awaited = {one.service for entries in depends_on.values() for one in entries if one.condition == "completed"}
+    services = tuple(
+        stack_service(service, namespace, entries, must_complete=service in awaited)
+        for service, entries in depends_on.items()
+    )
+    if not services:
+        report.warn(project.at("services"), "the stack has no services")
+    objects.check_definitions(namespace)
+    contents = StackContents(
+        services,
+        objects.networks(namespace),
+        objects.data_objects("configs", namespace, sources),
+        objects.data_objects("secrets", namespace, sources),
+    )
+    report.check()
+    return Stack(namespace.stack, contents, report.warnings())
+
+
+def _stack_name(given: str | None, project: Section, report: Report) -> str:
+    name: str | None = project.get("name") if given is None else given
+    if name is None:
+        report.error(Place(), "the stack has no name; pass one, or add a top-level name to the file")
+    elif message := name_fault(name):
+        report.error(project.at("name") if given is None else Place(), f"the stack's name {message}")
+    else:
+        if project.get("name", name) != name:
+            report.warn(project.at("name"), f"ignored: the stack is named {name}")
+        return name
+    return ""
+
+
+def create_requests(contents: StackContents) -> dict[str, list[JsonObject]]:
+    """The bodies that would create the stack, including the values of secrets. IDs are placeholders."""
+    return {
+        "networks": list(contents.networks),
+        "configs": [_with_data(config) for config in contents.configs],
+        "secrets": [_with_data(secret) for secret in contents.secrets],
+        "services": [_with_ids(service.body) for service in contents.services],
+    }
+
+
+def _with_data(data: StackData) -> JsonObject:
+    return {**data.body, **omit_empty(Data=base64.b64encode(data.content or b"").decode())}
+
+
+def _with_ids(service: JsonObject) -> JsonObject:
+    body: dict[str, Any] = copy.deepcopy(dict(service))
+    container = body["TaskTemplate"]["ContainerSpec"]
+    for kind in ("Config", "Secret"):
+        for reference in container.get(f"{kind}s", ()):
+            reference[f"{kind}ID"] = _placeholder_id(reference[f"{kind}Name"])
+    credentials = container["Privileges"]["CredentialSpec"]
+    if credentials and credentials["Config"]:
+        credentials["Config"] = _placeholder_id(credentials["Config"])
+    return body
+
+
+def _placeholder_id(name: str) -> str:
+    return hashlib.sha1(name.encode(errors="replace"), usedforsecurity=False).hexdigest()[:ID_LENGTH]

@@ -1,0 +1,102 @@
+"""Collects errors and warnings with their positions, and limits the work that a stack's files can cause."""
+
+from collections import Counter
+from collections.abc import Collection, Iterable
+from typing import NamedTuple, NoReturn
+
+from skep.model.errors import Fault, InvalidError, did_you_mean, shortened
+
+FAULTS_MAX = 200
+QUOTED_MAX = 200
+SUGGESTION_WORK_MAX = 1_000_000
+"""Pairs of characters to compare in search of similar names. Enough for a hundred misspelled keys."""
+
+
+class Limit(NamedTuple):
+    """A maximum for all files of a stack together."""
+
+    most: int
+    unit: str
+
+
+FILES = Limit(1000, "files")
+YAML_CHARACTERS = Limit(512 * 1024, "characters of YAML")
+WRITTEN_VALUES = Limit(15_000, "YAML keys and values")
+VALUES = Limit(50_000, "values after expanding aliases, extends, variables and port ranges")
+CHARACTERS = Limit(2 * 1024 * 1024, "characters after expanding aliases, extends and variables")
+DATA_BYTES = Limit(64 * 1024 * 1024, "bytes in all files")
+
+
+class Place(NamedTuple):
+    """The position of a value. `template` is its text as written, if variables changed it."""
+
+    file: str = ""
+    line: int = 0
+    path: str = ""
+    template: str = ""
+
+    def child(self, key: str | int, line: int, template: str = "") -> "Place":
+        """The position of a mapping's value or a list's item."""
+        step = f"[{key}]" if isinstance(key, int) else f".{key}" if self.path else key
+        return Place(self.file, line, self.path + step, template)
+
+    def quote(self, name: str) -> str:
+        """A name or path for use in a message. Never reveals the value of a variable."""
+        return shortened(self.template or name, QUOTED_MAX)
+
+    def fault(self, message: str) -> Fault:
+        """A message about this position."""
+        return Fault(message, shortened(self.path, QUOTED_MAX), self.file, self.line)
+
+
+class Report:
+    """The errors and warnings about one stack."""
+
+    def __init__(self) -> None:
+        self._errors: dict[Fault, None] = {}
+        self._warnings: dict[Fault, None] = {}
+        self._used: Counter[Limit] = Counter()
+        self._suggestion_work = 0
+
+    def error(self, place: Place, message: str) -> None:
+        """Record an error. Reading continues, to find the others."""
+        if len(self._errors) >= FAULTS_MAX:
+            self.abort(place, f"stopped after {FAULTS_MAX} errors")
+        self._errors[place.fault(message)] = None
+
+    def warn(self, place: Place, message: str) -> None:
+        """Record a warning."""
+        self._warnings[place.fault(message)] = None
+
+    def differs(self, place: Place, skep_does: str, docker_does: str) -> None:
+        """Warn that Docker reads the same text differently."""
+        self.warn(place, f"{skep_does}; docker stack deploy {docker_does}, so switching between them can restart tasks")
+
+    def abort(self, place: Place, message: str) -> NoReturn:
+        """Stop reading, with this error and all earlier ones."""
+        raise InvalidError([*_by_line(self._errors), place.fault(message)])
+
+    def count(self, limit: Limit, amount: int, place: Place) -> None:
+        """Count towards a limit, and abort if it is exceeded."""
+        self._used[limit] += amount
+        if self._used[limit] > limit.most:
+            self.abort(place, f"a stack may have at most {limit.most} {limit.unit}")
+
+    def suggest(self, name: str, known: Collection[str]) -> str:
+        """The end of a message about an unknown name, such as `; did you mean web?`."""
+        if self._suggestion_work <= SUGGESTION_WORK_MAX:
+            self._suggestion_work += max(len(name), 10) * sum(max(len(one), 10) for one in known)
+        return did_you_mean(name, known) if self._suggestion_work <= SUGGESTION_WORK_MAX else ""
+
+    def check(self) -> None:
+        """Raise InvalidError if there are errors."""
+        if self._errors:
+            raise InvalidError(_by_line(self._errors))
+
+    def warnings(self) -> tuple[Fault, ...]:
+        """The warnings, ordered by file and line."""
+        return _by_line(self._warnings)
+
+
+def _by_line(faults: Iterable[Fault]) -> tuple[Fault, ...]:
+    return tuple(sorted(faults, key=lambda fault: (fault.file, fault.line)))

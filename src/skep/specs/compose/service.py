@@ -1,0 +1,180 @@
+"""Builds the service spec that Docker 28 sends. Empty parts matter: Swarm restarts tasks if even those differ."""
+
+import re
+
+from skep.model.json import Json, JsonObject
+from skep.model.stack import IMAGE_LABEL, Dependency, StackService
+from skep.specs.compose import deploy
+from skep.specs.compose.bodies import Namespace, omit_empty, omit_none, renamed
+from skep.specs.compose.engine_only import engine_only
+from skep.specs.compose.mounts import mount_body
+from skep.specs.compose.ports import endpoint_spec
+from skep.specs.compose.report import Report
+from skep.specs.compose.shapes import Section
+from skep.specs.short_forms import NAME_MAX, image_fault
+
+FILE_MODE = 0o444
+
+_CONTAINER = {
+    "entrypoint": "Command",
+    "command": "Args",
+    "hostname": "Hostname",
+    "working_dir": "Dir",
+    "user": "User",
+    "group_add": "Groups",
+    "stop_signal": "StopSignal",
+    "tty": "TTY",
+    "stdin_open": "OpenStdin",
+    "read_only": "ReadOnly",
+    "extra_hosts": "Hosts",
+    "isolation": "Isolation",
+    "sysctls": "Sysctls",
+    "oom_score_adj": "OomScoreAdj",
+}
+_HEALTHCHECK = {
+    "test": "Test",
+    "interval": "Interval",
+    "timeout": "Timeout",
+    "start_period": "StartPeriod",
+    "start_interval": "StartInterval",
+    "retries": "Retries",
+}
+_DNS = {"dns": "Nameservers", "dns_search": "Search", "dns_opt": "Options"}
+_LOGGING = {"driver": "Name", "options": "Options"}
+_BUILT_IN_NETWORK = re.compile(r"default|bridge|host|none|container:.*")
+_DEFAULT_REGISTRY = re.compile(r"^(?:(?:index\.)?docker\.io/)?(?:library/(?=[^/]+$))?")
+_IMAGE_ID = re.compile(r"[0-9a-f]{64}")
+
+
+def stack_service(
+    name: str, namespace: Namespace, depends_on: tuple[Dependency, ...], *, must_complete: bool
+) -> StackService:
+    """Build a service of the project. With `must_complete`, another service waits for it to exit."""
+    service, report = namespace.project.section("services", name), namespace.report
+    settings, full_name = service.section("deploy"), f"{namespace.stack}_{name}"
+    if len(full_name) > NAME_MAX:
+        report.error(service.place, f"the name may have at most {NAME_MAX} characters, including the stack's name")
+    gpus = deploy.gpu_request(service, report)
+    restart_policy = deploy.restart_policy(service, report, must_complete=must_complete)
+    body = omit_none(
+        Name=full_name,
+        Labels=namespace.labels(settings) | {IMAGE_LABEL: service.get("image", "")},
+        TaskTemplate=omit_none(
+            ContainerSpec=_container_spec(service, namespace),
+            Resources=deploy.resources(service, gpus, report),
+            RestartPolicy=restart_policy,
+            Placement=deploy.placement(settings.section("placement")),
+            Networks=_networks(name, service, namespace),
+            LogDriver=renamed(service["logging"], _LOGGING) if "logging" in service else None,
+            ForceUpdate=0,
+        ),
+        Mode=deploy.mode(service, report),
+        UpdateConfig=deploy.update_config(settings.get("update_config")),
+        RollbackConfig=deploy.update_config(settings.get("rollback_config")),
+        EndpointSpec=endpoint_spec(service),
+    )
+    extras = engine_only(service if restart_policy is None else service.without("restart"), gpus, report)
+    return StackService(name, body, depends_on, extras)
+
+
+def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
+    credentials = _credential_spec(service.section("credential_spec"), namespace)
+    configs = _references(service, "configs", "ConfigName", namespace)
+    if credentials and credentials["Config"]:
+        configs.append({"Runtime": {}, "ConfigName": credentials["Config"]})
+    added, dropped = _capabilities(service.get("cap_add", [])), _capabilities(service.get("cap_drop", []))
+    environment, ulimits = service.section("environment"), service.section("ulimits")
+    if service.get("entrypoint") == []:
+        namespace.report.warn(service.at("entrypoint"), "ignored: an empty entrypoint leaves the image's in place")
+    return {
+        "Image": _image(service, namespace.report),
+        "Labels": namespace.labels(service),
+        **renamed(service, _CONTAINER),
+        "Privileges": {"CredentialSpec": credentials, "SELinuxContext": None, "NoNewPrivileges": False},
+        **omit_none(
+            Init=service.get("init"),
+            StopGracePeriod=service.get("stop_grace_period"),
+            Healthcheck=_healthcheck(service.get("healthcheck"), namespace.report),
+        ),
+        **omit_empty(
+            Env=sorted(name if value is None else f"{name}={value}" for name, value in environment.items()),
+            Mounts=[mount_body(mount, namespace) for mount in service.get("volumes", ())],
+            DNSConfig=renamed(service, _DNS),
+            Secrets=_sorted(_references(service, "secrets", "SecretName", namespace), "SecretName"),
+            Configs=_sorted(configs, "ConfigName"),
+            CapabilityAdd=sorted(added),
+            CapabilityDrop=sorted(dropped - added),
+            Ulimits=[{"Name": name, "Hard": one["hard"], "Soft": one["soft"]} for name, one in sorted(ulimits.items())],
+        ),
+    }
+
+
+def _sorted(bodies: list[JsonObject], field: str) -> list[JsonObject]:
+    return sorted(bodies, key=lambda body: str(body[field]))
+
+
+def _image(service: Section, report: Report) -> str:
+    """The image with a tag, and without the default registry."""
+    if "image" not in service:
+        if service.places.keys().isdisjoint({"image", "extends"}):
+            hint = "; skep does not build images, so build and push one first" if "build" in service.places else ""
+            report.error(service.place, f"needs an image{hint}")
+        return ""
+    place = service.at("image")
+    if message := image_fault(service["image"]):
+        report.error(place, message + ("; check the variables in it" if place.template else ""))
+    image = _DEFAULT_REGISTRY.sub("", service["image"], count=1)
+    return image if ":" in image.rpartition("/")[2] or _IMAGE_ID.fullmatch(image) else f"{image}:latest"
+
+
+def _healthcheck(check: Section | None, report: Report) -> Json:
+    if check is None:
+        return None
+    if not check.get("disable"):
+        return renamed(check, _HEALTHCHECK)
+    if check.get("test"):
+        report.error(check.at("disable"), "can't be used together with test")
+    for key in _HEALTHCHECK:
+        if key in check:
+            report.warn(check.at(key), "ignored: the health check is disabled")
+    return {"Test": ["NONE"]}
+
+
+def _capabilities(written: list[str]) -> set[str]:
+    names = {name.strip().upper() for name in written} - {"RESET"}
+    return {"ALL"} if "ALL" in names else {"CAP_" + name.removeprefix("CAP_") for name in names}
+
+
+def _networks(name: str, service: Section, namespace: Namespace) -> list[JsonObject]:
+    attachments: list[JsonObject] = []
+    for key, entry in (service.get("networks") or {"default": Section(service.place)}).items():
+        target = namespace.name(key, namespace.use("networks", key, entry.place))
+        aliases = entry.get("aliases", []) + ([] if _BUILT_IN_NETWORK.fullmatch(target) else [name])
+        attachments.append({"Target": target, **omit_empty(Aliases=aliases, DriverOpts=entry.get("driver_opts"))})
+    return _sorted(attachments, "Target")
+
+
+def _references(service: Section, kind: str, name_field: str, namespace: Namespace) -> list[JsonObject]:
+    """References to configs or secrets, without IDs."""
+    by_target: dict[str, JsonObject] = {}
+    for entry in service.get(kind, ()):
+        key, target = entry["source"], entry.get("target") or entry["source"]
+        if target in by_target:
+            namespace.report.error(entry.place, "an earlier entry has the same target")
+        owner = {"UID": entry.get("uid") or "0", "GID": entry.get("gid") or "0"}
+        by_target[target] = {
+            "File": {"Name": target, **owner, "Mode": entry.get("mode", FILE_MODE)},
+            name_field: namespace.name(key, namespace.use(kind, key, entry.at("source"))),
+        }
+    return list(by_target.values())
+
+
+def _credential_spec(spec: Section, namespace: Namespace) -> JsonObject | None:
+    """A `CredentialSpec`. `Config` holds the name of the config until its ID is known."""
+    if not any(spec.values()):
+        return None
+    if sum(map(bool, spec.values())) > 1:
+        namespace.report.error(spec.place, "takes only one of config, file and registry")
+    key = spec.get("config", "")
+    config = key and namespace.name(key, namespace.use("configs", key, spec.at("config")))
+    return {"Config": config, "File": spec.get("file", ""), "Registry": spec.get("registry", "")}

@@ -1,0 +1,86 @@
+"""Shapes for values with a syntax of their own, such as commands and host entries."""
+
+import re
+
+from skep.specs.compose import scalars
+from skep.specs.compose.report import VALUES, Place
+from skep.specs.compose.shapes import Context, Section, list_of, pairs, scalar, shorthand, text
+from skep.specs.compose.yaml_tree import Node
+
+_QUOTED = r"""'([^']*+)'|"((?:[^"\\]++|\\.)*+)"|\\(.)"""
+_WORD = re.compile(rf"""#[^\n]*|(?P<word>(?:[^ \t\r\n'"\\]+|{_QUOTED})+)|(?P<unclosed>['"\\])""", re.DOTALL)
+_QUOTED_PART = re.compile(_QUOTED, re.DOTALL)
+_BACKSLASH = re.compile(r"\\(.)", re.DOTALL)
+_RESTART = re.compile(r"(|no|false|always|unless-stopped|on-failure)(?::([0-9]{0,9}))?")
+_OCTAL = re.compile(r"(?:0o)?[0-7]{1,5}")
+
+
+def command(node: Node, place: Place, context: Context) -> list[str]:
+    """Split a command as google/shlex does. Python's shlex treats backslashes and `#` differently."""
+    line = text(node, place, context)
+    context.report.count(VALUES, sum(map(line.count, "'\"\\#")), place)
+    words = []
+    for match in _WORD.finditer(line):
+        context.report.count(VALUES, 1, place)
+        if match["unclosed"]:
+            raise ValueError("has an unclosed quote or ends with a backslash")
+        if match["word"]:
+            words.append(_QUOTED_PART.sub(_unquoted, match["word"]))
+    return words
+
+
+def _unquoted(match: re.Match[str]) -> str:
+    single, double, escaped = match.groups(default="")
+    return single or escaped or _BACKSLASH.sub(r"\1", double)
+
+
+def shell_test(node: Node, place: Place, context: Context) -> list[str]:
+    """A health check that a shell runs."""
+    return ["CMD-SHELL", text(node, place, context)]
+
+
+def restart(node: Node, place: Place, context: Context) -> tuple[str, int] | None:
+    """A restart policy and its maximum number of attempts."""
+    match = _RESTART.fullmatch(text(node, place, context))
+    if match is None:
+        raise ValueError("must be no, always, unless-stopped, on-failure or on-failure:N")
+    return ("no" if match[1] == "false" else match[1], int(match[2] or 0)) if match[1] else None
+
+
+def extra_hosts(node: Node, place: Place, context: Context) -> list[str]:
+    """Lines for /etc/hosts, from a mapping or from a list of `host:address` or `host=address`."""
+    entries: list[str] = []
+    if isinstance(node.value, list):
+        for item in list_of(shorthand("line"))(node, place, context):
+            if ":" in (entry := item["line"].replace("=", ":", 1)):
+                entries.append(entry)
+            else:
+                context.report.warn(item.place, "ignored: expected HOST:ADDRESS")
+    else:
+        hosts = pairs(list_of(text, or_single=True))(node, place, context)
+        entries = sorted(f"{host}:{address}" for host, addresses in hosts.items() for address in addresses)
+    parts = (entry.partition(":") for entry in entries)
+    return [f"{address.removeprefix('[').removesuffix(']')} {host}" for host, _, address in parts]
+
+
+def ulimit(node: Node, place: Place, context: Context) -> Section:
+    """One number for both the soft and the hard limit."""
+    limit = scalar(scalars.integer)(node, place, context)
+    return Section(place, soft=limit, hard=limit)
+
+
+def file_mode(node: Node, place: Place, context: Context) -> int:
+    """Permission bits. Quoted digits are octal, as in Compose. Docker's rules apply to all other forms."""
+    written = text(node, place, context)
+    if _OCTAL.fullmatch(written) and not node.plain and not node.template:
+        return int(written, 8)
+    mode = scalars.integer(scalars.go_spelling(written) if node.plain else written, 0, 2**32 - 1)
+    if _OCTAL.fullmatch(written) and int(written, 8) != mode:
+        context.report.warn(place, "is read as a decimal number, as in Docker; for octal, write it like 0440")
+    return mode
+
+
+def device(node: Node, place: Place, context: Context) -> Section:
+    """`SOURCE[:TARGET][:PERMISSIONS]`."""
+    source, *rest = text(node, place, context).split(":", 2)
+    return Section(place, source=source, **{"target" if one.startswith("/") else "permissions": one for one in rest})

@@ -1,0 +1,144 @@
+"""Replaces `$NAME` and `${NAME:-default}` in the values of a stack file."""
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from skep.model.errors import shortened
+from skep.specs.compose.report import CHARACTERS, QUOTED_MAX, VALUES, Place, Report
+from skep.specs.compose.yaml_tree import Node
+
+NESTING_MAX = 16
+
+_NAME = r"[_a-zA-Z][_a-zA-Z0-9]*+"
+_REFERENCE = re.compile(rf"\$(?:(?P<escape>\$)|(?P<bare>{_NAME})|\{{(?P<braced>{_NAME})(?:\}}|(?P<operator>:?[-?+])))?")
+_BARE_OPERATOR = re.compile(r"(:?[-?])([^}]*)")
+_BRACES = re.compile(r"\$\$|\$\{|\}")
+_INVALID = "invalid variable reference; write $$ for a literal $"
+
+
+@dataclass(slots=True)
+class Variables:
+    """The variables of a project.
+
+    implicit: the names that come from a `.env` file, which Docker would not read.
+    implicit_used: the first use of each of them.
+    """
+
+    values: Mapping[str, str] = field(repr=False)
+    report: Report
+    implicit: frozenset[str] = frozenset()
+    implicit_used: dict[str, Place] = field(default_factory=dict)
+    _reported_unset: set[str] = field(default_factory=set)
+
+    def get(self, name: str, place: Place) -> str | None:
+        """The value of a variable, or None if it is not set."""
+        value = self.values.get(name)
+        if value:
+            self.report.count(CHARACTERS, len(value), place)
+        if name in self.implicit:
+            self.implicit_used.setdefault(name, place)
+        return value
+
+    def interpolate(self, root: Node, file: str) -> None:
+        """Replace the variables in all values of a document. Content that aliases share is visited once."""
+        seen: set[int] = set()
+        pending = [(root, Place(file))]
+        while pending:
+            node, place = pending.pop()
+            identity = id(node if isinstance(node.value, str) else node.value)
+            if node.value is None or identity in seen:
+                continue
+            seen.add(identity)
+            if isinstance(node.value, str):
+                self.report.count(CHARACTERS, len(node.value), place)
+                text = self.substitute(node.value, place)
+                node.invalid |= text is None
+                node.template, node.value, node.plain = node.value, text or "", False
+                continue
+            children = node.value.items() if isinstance(node.value, dict) else enumerate(node.value)
+            pending += reversed([(one, place.child(key, one.line)) for key, one in children if _may_refer(one)])
+
+    def substitute(self, template: str, place: Place, *, strict: bool = True) -> str | None:
+        """Replace the variables in a text, or return None after an error. Unless `strict`, a stray `$` is literal."""
+        self.report.count(VALUES, template.count("$"), place)
+        return _joined(self._pieces(template, place, 0 if strict else 1))
+
+    def _pieces(self, text: str, place: Place, depth: int) -> Iterator[str | None]:
+        """The pieces of the result. None stands for an error. Docker's quirks apply only at depth 0."""
+        if depth > NESTING_MAX:
+            self.report.abort(place, f"variables may be nested at most {NESTING_MAX} levels deep")
+        position, stray = 0, False
+        while match := _REFERENCE.search(text, position):
+            yield text[position : match.start()]
+            position = match.end()
+            name, operator, argument = match["bare"] or match["braced"], match["operator"] or "", ""
+            if not name:
+                is_literal = bool(match["escape"] or depth)
+                stray |= not is_literal
+                yield "$" if is_literal else ""
+                continue
+            if stray:  # Docker forgets the error if a valid reference follows.
+                self.report.warn(place, "a $ that starts no variable is dropped, as in Docker; write $$ to keep it")
+                stray = False
+            if operator:
+                end = self._closing_brace(text, position, place)
+                if end < 0:
+                    self.report.error(place, "a variable reference lacks its closing }")
+                    yield None
+                    return
+                argument, position = text[position:end], end + 1
+            elif match["bare"] and not depth and (tail := _BARE_OPERATOR.match(text, position)):
+                operator, argument, position = tail[1], tail[2].replace("$", "$$"), tail.end()
+                self.report.warn(place, f"$NAME{operator}… means ${{NAME{operator}…}}, as in Docker; add braces")
+            value = self._evaluate(name, operator, argument, place, depth)
+            if match["operator"] and not depth and self._docker_value(name, operator, argument) not in (None, value):
+                self.report.differs(place, f"${{{name}{operator}…}} is read as in Compose", "computes another value")
+            yield value
+        if stray:
+            self.report.error(place, _INVALID)
+        yield None if stray else text[position:]
+
+    def _closing_brace(self, text: str, start: int, place: Place) -> int:
+        """The index of the matching brace. If the braces are unbalanced, the first one, as in Docker."""
+        level = 1
+        for match in _BRACES.finditer(text, start):
+            self.report.count(VALUES, 1, place)
+            level += {"${": 1, "}": -1}.get(match[0], 0)
+            if level == 0:
+                return match.start()
+        return text.find("}", start)
+
+    def _evaluate(self, name: str, operator: str, argument: str, place: Place, depth: int) -> str | None:
+        value = self.get(name, place)
+        is_set = bool(value) if operator.startswith(":") else value is not None
+        if operator.endswith("+" if is_set else "-"):
+            return _joined(self._pieces(argument, place, depth + 1))
+        if operator.endswith("?") and not is_set:
+            reason = f": {shortened(argument, QUOTED_MAX)}" if argument else ""
+            self.report.error(place, f"required variable {name} is {'not set' if value is None else 'empty'}{reason}")
+            return None
+        if not operator and not is_set and name not in self._reported_unset:
+            self._reported_unset.add(name)
+            # Other spellings are usually the rest of a password or hash that contains a $.
+            subject = f"variable {name}" if name.isupper() else "a variable in this value"
+            self.report.warn(place, f"{subject} is not set, so it is empty; set it, or write $$ for a literal $")
+        return value or ""
+
+    def _docker_value(self, name: str, operator: str, argument: str) -> str | None:
+        """Docker ends a reference at the first `}`, and takes any `-` in it for the start of a default."""
+        if operator.endswith("+"):
+            return None
+        reference, _, rest = f"{name}{operator}{argument}}}".partition("}")
+        before, separator, default = reference.partition(":-" if ":-" in reference else "-")
+        value = self.values.get(before if separator else name)
+        return (default if value is None or (separator == ":-" and not value) else value) + rest
+
+
+def _may_refer(node: Node) -> bool:
+    return not isinstance(node.value, str) or "$" in node.value
+
+
+def _joined(pieces: Iterator[str | None]) -> str | None:
+    found = list(pieces)
+    return None if None in found else "".join(piece for piece in found if piece)

@@ -1,0 +1,201 @@
+"""Parses YAML as Docker does, with merge keys and tabs between tokens. Scalars keep their text and line."""
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+from ruamel.yaml import YAML, events
+from ruamel.yaml.error import MarkedYAMLError, YAMLError
+from ruamel.yaml.reader import Reader, ReaderError
+from ruamel.yaml.scanner import Scanner, ScannerError
+
+from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, Place, Report
+
+DEPTH_MAX = 32
+"""The deepest key of the Compose format is at level 9."""
+KEY_MAX = 1024
+RESET, OVERRIDE = "!reset", "!override"
+
+_TOO_DEEP = f"a stack file may have at most {DEPTH_MAX} levels"
+_STANDARD_TAG = "tag:yaml.org,2002:"
+_NULL = frozenset({"", "~", "null", "Null", "NULL"})
+_INDENT_OR_TAB = re.compile(r"^([ \t]++)(?![#\n\0])|\t", re.MULTILINE)
+_INVALID_ESCAPE = re.compile("[\0\ud800-\udfff]")
+
+
+@dataclass(slots=True, eq=False)
+class Node:
+    """A YAML value. Aliases share the content of their anchor.
+
+    line: for a value in a mapping, the line of its key.
+    plain: written without quotes, so YAML may take it for a number.
+    template: the text as written, if variables changed it.
+    invalid: an error has been reported for this value.
+    """
+
+    value: "str | list[Node] | dict[str, Node] | None"
+    line: int
+    plain: bool = False
+    tag: str = ""
+    template: str = ""
+    invalid: bool = False
+
+
+def parse(text: str, file: str, report: Report) -> Node | None:
+    """The first document of a file, or None after reporting a syntax error."""
+    report.count(YAML_CHARACTERS, len(text), Place(file))
+    yaml = YAML(typ="safe", pure=True)
+    yaml.Reader, yaml.Scanner = _TabReader, _Scanner
+    try:
+        return _TreeBuilder(yaml.parse(text), file, report).document()
+    except MarkedYAMLError as error:
+        mark = error.problem_mark or error.context_mark
+        report.error(Place(file, mark.line + 1 if mark else 0), f"invalid YAML: {_problem(error)}")
+    except ReaderError as error:
+        report.error(Place(file, text.count("\n", 0, error.position) + 1), "invalid YAML: control character")
+    except (YAMLError, ValueError, OverflowError, AssertionError):
+        report.error(Place(file), "invalid YAML: bad escape sequence or directive")
+    return None
+
+
+def _problem(error: MarkedYAMLError) -> str:
+    problem = str(error.problem)
+    if "'\\t'" in problem:
+        return "indent with spaces, not tabs"
+    if "tag handle" in problem:  # ruamel's message quotes the text, which may be a password
+        return "put a value that starts with ! in quotes"
+    context = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
+    return problem[:QUOTED_MAX] + context
+
+
+class _TabReader(Reader):
+    """Shows the scanner a space for each tab outside of indentation. The text of values keeps its tabs."""
+
+    _view = ""
+
+    def peek(self, index: int = 0) -> str:
+        if not self._view:
+            self._view = _INDENT_OR_TAB.sub(lambda match: match[1] or " ", self.buffer)
+        return self._view[self.pointer + index]
+
+
+class _Scanner(Scanner):
+    """ruamel's scanner, adapted to Docker's YAML and to hostile input."""
+
+    @property
+    def scanner_processing_version(self) -> tuple[int, int]:
+        return (1, 2)
+
+    def need_more_tokens(self) -> bool:
+        # Only a pending key needs the full check, which takes a third of the parser's time.
+        return not self.done and (not self.tokens or (bool(self.possible_simple_keys) and super().need_more_tokens()))
+
+    def save_possible_simple_key(self) -> None:
+        if self.flow_level > DEPTH_MAX:
+            raise ScannerError(problem=_TOO_DEEP, problem_mark=self.reader.get_mark())
+        # Only scalars can be keys. Treating each bracket as a possible key takes quadratic time.
+        if self.reader.peek() not in "[{":
+            super().save_possible_simple_key()
+
+    def scan_block_scalar_indentation(self) -> tuple[list[str], int, Any]:
+        # Unlike ruamel, accept a first line that has only a few spaces.
+        breaks, indent = [], 0
+        while (character := self.reader.peek()) in " \r\n":
+            if character == " ":
+                self.reader.forward()
+                indent = max(indent, self.reader.column)
+            else:
+                breaks.append(self.scan_line_break())
+        return breaks, indent, self.reader.get_mark()
+
+
+class _TreeBuilder:
+    def __init__(self, stream: Iterator[events.Event], file: str, report: Report) -> None:
+        self._events = stream
+        self._file = file
+        self._report = report
+        self._anchors: dict[str, Node] = {}
+
+    def document(self) -> Node:
+        root = None
+        for event in self._events:
+            place = Place(self._file, _line(event))
+            self._report.count(WRITTEN_VALUES, 1, place)
+            if not isinstance(event, events.NodeEvent) or getattr(event, "value", None) == "":
+                continue
+            if root is not None:
+                self._report.warn(place, "ignored: only the first YAML document of a file is read")
+                break
+            root = self._node(event, place, 0)
+        return root or Node(None, 1)
+
+    def _node(self, event: Any, place: Place, depth: int) -> Node:
+        self._report.count(WRITTEN_VALUES, 1, place)
+        if isinstance(event, events.AliasEvent):
+            return self._alias(event.anchor, place)
+        if depth > DEPTH_MAX:
+            self._report.abort(place, _TOO_DEEP)
+        tag = str(event.tag or "")
+        if tag and tag not in (RESET, OVERRIDE) and not tag.startswith(_STANDARD_TAG):
+            self._report.warn(place, "an unknown YAML tag is ignored; put a value that starts with ! in quotes")
+        if isinstance(event, events.ScalarEvent):
+            plain = event.style is None and tag in ("", RESET, OVERRIDE, f"{_STANDARD_TAG}int", f"{_STANDARD_TAG}null")
+            node = Node(None if plain and event.value in _NULL else event.value, place.line, plain, tag)
+            if event.style == '"' and _INVALID_ESCAPE.search(event.value):
+                self._report.error(place, "must not contain a NUL character or a surrogate")
+                node = Node("", place.line, invalid=True)
+        elif isinstance(event, events.SequenceStartEvent):
+            node = Node(self._items(place, depth + 1), place.line, tag=tag)
+        else:
+            node = Node(self._entries(place, depth + 1), place.line, tag=tag)
+        if event.anchor:
+            self._anchors[event.anchor] = node
+        return node
+
+    def _alias(self, anchor: str, place: Place) -> Node:
+        if node := self._anchors.get(anchor):
+            return Node(node.value, place.line, node.plain, node.tag, invalid=node.invalid)
+        hint = self._report.suggest(anchor, self._anchors) or "; put a value that starts with * in quotes"
+        self._report.error(place, f"the alias has no anchor above it{hint}")
+        return Node({}, place.line, invalid=True)
+
+    def _items(self, place: Place, depth: int) -> list[Node]:
+        items: list[Node] = []
+        while not isinstance(event := next(self._events), events.SequenceEndEvent):
+            items.append(self._node(event, place.child(len(items), _line(event)), depth))
+        return items
+
+    def _entries(self, place: Place, depth: int) -> dict[str, Node]:
+        entries: dict[str, Node] = {}
+        inherited: dict[str, Node] = {}
+        while not isinstance(event := next(self._events), events.MappingEndEvent):
+            key_place = Place(self._file, _line(event), place.path)
+            key_node = self._node(event, key_place, depth)
+            key = getattr(event, "value", key_node.value)
+            if not isinstance(key, str):
+                self._report.abort(key_place, "a key must be a string; put a value that starts with {{ in quotes")
+            if len(key) > KEY_MAX:
+                self._report.abort(key_place, f"a key may have at most {KEY_MAX} characters")
+            child = place.child(key, key_place.line)
+            node = self._node(next(self._events), child, depth)
+            if key == "<<" and key_node.plain:
+                self._inherit(inherited, node, child)
+            elif key in entries:
+                self._report.error(child, f"duplicate key; it is already defined at line {entries[key].line}")
+            else:
+                entries[key] = node
+        return inherited | entries
+
+    def _inherit(self, inherited: dict[str, Node], merged: Node, place: Place) -> None:
+        for source in merged.value if isinstance(merged.value, list) else [merged]:
+            if not isinstance(source.value, dict):
+                self._report.error(place, "must be a mapping or a list of mappings")
+                return
+            self._report.count(VALUES, 1 + len(source.value), place)
+            for key, node in source.value.items():
+                inherited.setdefault(key, node)
+
+
+def _line(event: events.Event) -> int:
+    return int(event.start_mark.line) + 1
