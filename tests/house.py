@@ -52,6 +52,7 @@ MAY_IMPORT_LATE = {
     "skep.cli.plugins": frozenset({"infrakit.cli"}),
     "skep.cli.output": frozenset({"model.errors"}),
     "skep.cli.backup": frozenset({"store"}),
+    "skep.cli.stack_files": frozenset({"specs", "model.errors"}),
 }
 """Modules of the command line that may import these layers inside their functions."""
 
@@ -86,6 +87,7 @@ def _imports(tree: ast.Module) -> Iterator[tuple[str, int, bool]]:
         id(inner)
         for node in ast.walk(tree)
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda)
+        or (isinstance(node, ast.If) and getattr(node.test, "id", "") == "TYPE_CHECKING" and not node.orelse)
         for inner in ast.walk(node)
     }
     for node in ast.walk(tree):

@@ -467,6 +467,16 @@ def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ..
 def _stack_commands() -> tuple[Command, ...]:
     fixed = {"kind": "stack"}
     return (
+        Command(
+            "stack render",
+            "stack_files:render",
+            STACK_FILES,
+            STACK_NAME,
+            ENV_FILES,
+            PROFILES,
+            OUTPUT_SPEC,
+            client=False,
+        ),
         Command("stack ls", "resources:ls", OUTPUT_WIDE, fixed=fixed),
         Command("stack history", "resources:history", STACK, OUTPUT, fixed=fixed),
     )

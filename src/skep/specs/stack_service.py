@@ -55,6 +55,7 @@ _ENGINE_ONLY = (
     "SecurityOptions",
     "PidMode",
     "IpcMode",
+    "Restart",
 )
 
 
