@@ -3,7 +3,7 @@
 import asyncio
 import json
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.api.control_plane_api import ImageName, Info, LogStream
@@ -107,6 +107,7 @@ class FrontDouble:
         self.log: list[Event] = []
         self.news = asyncio.Condition()
         self.polls = 0
+        self.logins: dict[str, Mapping[str, str]] = {}
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
         self.node_lists = deque([NodeListView((NODE,))])
@@ -214,7 +215,7 @@ class FrontDouble:
     async def listed(self, kind: Kind | None, fresh: bool = False) -> Listed:
         """As the core does: the containers and addresses of a workload are for who asks for it alone."""
         views = [
-            view if view.kind == "group" else replace(view, members=(), endpoints=())
+            view if view.kind != "workload" else replace(view, members=(), endpoints=())
             for view in await self.views(kind, fresh)
         ]
         return Listed(views, [view.observed_age_s for view in views])
@@ -238,6 +239,15 @@ class FrontDouble:
 
     async def logs(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> LogStream:
         return await self.containers.server().open(name, options, cursor, failed)
+
+    async def stack_logs(self, name: str, workloads: Sequence[str], options: LogOptions, cursor: str = "") -> LogStream:
+        async def names() -> Sequence[str]:
+            return workloads or [member.id for member in (await self.view(Key(Kind.STACK, name))).members]
+
+        return await self.containers.server().open_several(names, options, cursor)
+
+    def remember_logins(self, stack: str, logins: Mapping[str, str]) -> None:
+        self.logins[stack] = logins
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         self._ask()

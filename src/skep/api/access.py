@@ -131,6 +131,12 @@ VIEWER_ROUTES = (
     "GET /v1/workloads/{name}/history",
     "GET /v1/workloads/{name}/spec",
     "GET /v1/workloads/{name}/logs",
+    "GET /v1/stacks",
+    "GET /v1/stacks/{name}",
+    "GET /v1/stacks/{name}/history",
+    "GET /v1/stacks/{name}/spec",
+    "GET /v1/stacks/{name}/services",
+    "GET /v1/stacks/{name}/logs",
 )
 """The routes that only read. All others require an admin, whatever their method, so a new route starts out closed.
 

@@ -1,7 +1,7 @@
 """The interface between the API and the control plane, and the helpers that routes use to call it."""
 
 import asyncio
-from collections.abc import Coroutine, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, Protocol, TypeVar
 
@@ -74,6 +74,9 @@ class ControlPlaneApi(Protocol):
     async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
         """Store all specs of the files, or none."""
 
+    def remember_logins(self, stack: str, logins: Mapping[str, str]) -> None:
+        """Keep a client's registry logins for a stack's images, in memory only."""
+
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
         """Preview an apply without changing anything."""
 
@@ -136,6 +139,9 @@ class ControlPlaneApi(Protocol):
 
     async def logs(self, name: str, options: LogOptions, cursor: str = "", failed: bool = False) -> LogStream:
         """The output of a workload or replica, after `cursor`. `failed` selects only the container that failed last."""
+
+    async def stack_logs(self, name: str, workloads: Sequence[str], options: LogOptions, cursor: str = "") -> LogStream:
+        """The merged output of these workloads of a stack. If none are given, of all its present and future ones."""
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         """The events after number `since`, oldest first, optionally of one key. Waits up to `wait_s` for the first."""
@@ -220,6 +226,17 @@ class Removal:
 # --- Request state
 
 T = TypeVar("T")
+
+
+def who(request: Request) -> str:
+    """The client's identity: `uid 0 (root)`, `127.0.0.1 (insecure HTTP)` or the name in its certificate."""
+    peer: str = request.state.peer
+    return peer
+
+
+def may_change(request: Request) -> bool:
+    """Whether the client may change specs and see their hidden values. False for viewers."""
+    return getattr(request.state, "may_change", False) is True
 
 
 async def until_stop(request: Request, work: Coroutine[Any, Any, T]) -> T | None:

@@ -141,9 +141,16 @@ def _fault(found: dict[str, Any]) -> Fault:
     return Fault(error_message(cast("ErrorDetails", found)), ".".join(str(part) for part in found["loc"][1:]))
 
 
+def may_carry_stack(scope: Scope) -> bool:
+    """Whether the larger size limit for stacks applies to a request."""
+    return scope.get("query_string") == b"large=true" or bool(scope.get("path", "").startswith("/v1/stacks/"))
+
+
 async def _on_http_error(request: Request, error: Exception) -> Response:
     assert isinstance(error, HTTPException)
     reason, text = HTTP_PROBLEMS.get(error.status_code, ("Invalid", str(error.detail)))
+    if error.status_code == 413 and may_carry_stack(request.scope):
+        text = "the request is larger than 16 MiB: create the largest configs with docker, and declare them as external"
     headers = {**(error.headers or {})}
     if error.status_code == 405 and (methods := _methods(request)):
         headers["Allow"] = methods
@@ -178,7 +185,7 @@ _WORDS = {
     405: "The path does not support that method",
     408: "The request timed out",
     409: "The change was refused, or the object has changed in the meantime",
-    413: "The request is larger than 4 MiB",
+    413: "The request is larger than 4 MiB, or 16 MiB for a stack",
     415: "The Content-Type is not JSON",
     422: "Invalid input; all errors are listed",
     426: "The path requires a WebSocket",

@@ -1,8 +1,8 @@
-"""The output of a workload's containers, as a resumable stream of server-sent events."""
+"""The output of containers, as a resumable stream of server-sent events."""
 
 import re
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Coroutine
 from decimal import Decimal
 from functools import lru_cache
 from typing import Annotated, Any
@@ -15,12 +15,17 @@ from starlette.types import Receive, Scope, Send
 from skep.api.control_plane_api import ControlPlaneApi, LogStream, until_stop
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.events import HEARTBEAT, HEARTBEAT_S
+from skep.api.stacks import select_services
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.logs import SECOND_NS, LogBatch, LogOptions
+from skep.model.spec import Key, Kind
 
 TAIL_MAX = 10**9
 TIME_NS_MAX = 2**63 - 1
 UNIX_TIME = r"^[0-9]{1,12}(\.[0-9]{1,9})?$"
+
+Tail = Annotated[int | None, Query(ge=0, le=TAIL_MAX)]
+Since = Annotated[str, Query(json_schema_extra={"pattern": UNIX_TIME})]
 
 _STREAM: dict[int | str, dict[str, Any]] = {
     200: {
@@ -33,37 +38,56 @@ _STREAM: dict[int | str, dict[str, Any]] = {
 
 
 def logs_router(front: ControlPlaneApi) -> APIRouter:
-    """GET /v1/workloads/{name}/logs."""
-    router = APIRouter(tags=["workloads"])
+    """GET /v1/workloads/{name}/logs and /v1/stacks/{name}/logs."""
+    router = APIRouter(default_response_class=StreamingResponse, responses=COMMON_ERRORS | problems(404, 502) | _STREAM)
 
-    @router.get(
-        "/workloads/{name}/logs",
-        operation_id="stream_logs",
-        response_class=StreamingResponse,
-        responses=COMMON_ERRORS | problems(404, 502) | _STREAM,
-    )
+    @router.get("/workloads/{name}/logs", operation_id="stream_logs", tags=["workloads"])
     async def logs(
         name: str,
         request: Request,
         follow: bool = False,
-        tail: Annotated[int | None, Query(ge=0, le=TAIL_MAX)] = None,
-        since: Annotated[str, Query(json_schema_extra={"pattern": UNIX_TIME})] = "0",
+        tail: Tail = None,
+        since: Since = "0",
         failed: bool = False,
         last_event_id: Annotated[str, Header()] = "",
     ) -> StreamingResponse:
         """The output of a workload, or of one replica such as `web.3`. tail: the last lines of each container. since: a
         Unix time in seconds. failed: only the container that failed last; cannot be combined with follow."""
-        if not re.fullmatch(UNIX_TIME, since):
-            raise InvalidError([Fault("must be a Unix time in seconds, such as 1800000000 or 1800000000.5", "since")])
+        options = _options(tail, since, follow)
         if failed and follow:
             raise InvalidError([Fault("cannot be combined with follow", "failed")])
-        options = LogOptions(tail, min(int(Decimal(since) * SECOND_NS), TIME_NS_MAX), follow)
-        stream = await until_stop(request, front.logs(name, options, last_event_id, failed))
-        if stream is None:
-            raise UnavailableError("skep is stopping; try again in a moment")
-        return _LogResponse(request, stream)
+        return await _respond(request, front.logs(name, options, last_event_id, failed))
+
+    @router.get("/stacks/{name}/logs", operation_id="stream_stack_logs", tags=["stacks"])
+    async def stack_logs(
+        name: str,
+        request: Request,
+        service: Annotated[list[str], Query(default_factory=list)],
+        follow: bool = False,
+        tail: Tail = None,
+        since: Since = "0",
+        last_event_id: Annotated[str, Header()] = "",
+    ) -> StreamingResponse:
+        """The merged output of a stack's services. service: only this one; may be repeated. The other parameters work
+        as for a workload."""
+        options = _options(tail, since, follow)
+        selected = select_services(await front.view(Key(Kind.STACK, name)), service) if service else ()
+        return await _respond(request, front.stack_logs(name, [one.id for one in selected], options, last_event_id))
 
     return router
+
+
+def _options(tail: int | None, since: str, follow: bool) -> LogOptions:
+    if not re.fullmatch(UNIX_TIME, since):
+        raise InvalidError([Fault("must be a Unix time in seconds, such as 1800000000 or 1800000000.5", "since")])
+    return LogOptions(tail, min(int(Decimal(since) * SECOND_NS), TIME_NS_MAX), follow)
+
+
+async def _respond(request: Request, opening: Coroutine[Any, Any, LogStream]) -> StreamingResponse:
+    stream = await until_stop(request, opening)
+    if stream is None:
+        raise UnavailableError("skep is stopping; try again in a moment")
+    return _LogResponse(request, stream)
 
 
 class _LogResponse(StreamingResponse):

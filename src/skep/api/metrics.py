@@ -30,9 +30,9 @@ class MetricsSample:
 
 
 _KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
-    ("skep_members_desired", "Desired number of machines or containers.", lambda view: view.desired),
-    ("skep_members_current", "Current number of machines or containers.", lambda view: view.current),
-    ("skep_members_ready", "Number of ready machines or containers.", lambda view: view.ready),
+    ("skep_members_desired", "Desired number of machines, containers or services.", lambda view: view.desired),
+    ("skep_members_current", "Current number of machines, containers or services.", lambda view: view.current),
+    ("skep_members_ready", "Number of ready machines, containers or services.", lambda view: view.ready),
     ("skep_members_outdated", "Number of members created from an earlier template.", lambda view: view.outdated),
     ("skep_converged", "1 if the object matches its spec.", lambda view: view.converged),
     ("skep_paused", "1 if the object's rollouts are paused.", lambda view: bool(view.paused)),

@@ -11,7 +11,7 @@ from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict
 from pydantic.alias_generators import to_pascal
 
-from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal, until_stop
+from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal, may_change, until_stop, who
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
 from skep.api.events import SEQ_MAX, stream_router
 from skep.api.exec import add_exec_routes
@@ -37,6 +37,7 @@ from skep.api.schemas import (
     answers,
 )
 from skep.api.server import BodyLimit
+from skep.api.stacks import stacks_router
 from skep.model.errors import Fault, InvalidError, NotReadyError
 from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind
@@ -56,18 +57,6 @@ from skep.specs.parse import SourceFile, prepared
 from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
 from skep.specs.validation import COUNT_MAX
 
-
-def who(request: Request) -> str:
-    """The client's identity: `uid 0 (root)`, `127.0.0.1 (insecure HTTP)` or the name in its certificate."""
-    peer: str = request.state.peer
-    return peer
-
-
-def may_change(request: Request) -> bool:
-    """Whether the client may change specs and see their hidden values. False for viewers."""
-    return getattr(request.state, "may_change", False) is True
-
-
 # --- Parsing
 
 PARSES_MAX = 2
@@ -78,7 +67,7 @@ class FileParser:
     """Parses files on threads, because a malicious file would block the event loop for over a second."""
 
     def __init__(self) -> None:
-        self._turn = asyncio.Semaphore(PARSES_MAX)
+        self.turn = asyncio.Semaphore(PARSES_MAX)
 
     async def read(self, files: Sequence[tuple[str, str]]) -> tuple[SourceFile, ...]:
         """Parse pairs of name and text. Faults are reported later, when the files are used.
@@ -88,7 +77,7 @@ class FileParser:
         return tuple([await self._read(SourceFile(name, text)) for name, text in files])
 
     async def _read(self, file: SourceFile) -> SourceFile:
-        async with self._turn:
+        async with self.turn:
             return await asyncio.to_thread(prepared, file)
 
 
@@ -228,14 +217,18 @@ async def _text(request: Request) -> str:
 WAIT_S_MAX = 60.0
 """The longest long poll. Clients poll again, and the limit ends requests of clients that have gone."""
 
+Large = Annotated[bool, Query(description="`true` allows a body of 16 MiB, for the configs and secrets of stacks.")]
+"""`BodyLimit` acts on this parameter, before the route runs."""
+
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """The server's identity, and a snapshot of all groups, workloads and problems."""
+    """The server's identity, and a snapshot of all objects and problems."""
 
     server: Info
     groups: tuple[KeyView, ...]
     workloads: tuple[KeyView, ...]
+    stacks: tuple[KeyView, ...]
     problems: tuple[ProblemView, ...]
 
 
@@ -271,9 +264,10 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     app.include_router(stream_router(front), prefix="/v1")
     app.include_router(logs_router(front), prefix="/v1")
     app.include_router(overview_router(front), prefix="/v1")
-    for kind in (Kind.GROUP, Kind.WORKLOAD):
+    for kind in Kind:
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
+    app.include_router(stacks_router(front, reading.turn), prefix="/v1/stacks", tags=["stacks"])
     add_exec_routes(app, front)
     app.include_router(state_manager_router(front, reading))
     app.include_router(health_router(front))
@@ -296,18 +290,20 @@ def _files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
     router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 415, 502))
 
     @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
-    async def apply(body: ApplyBody, request: Request) -> tuple[ChangeView, ...]:
+    async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
         files = await reading.read(_texts(body.files))
         options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation)
+        for stack, logins in body.registry_auth.items():
+            front.remember_logins(stack, logins)
         return await front.apply(files, who(request), options)
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
-    async def plan(body: PlanBody) -> tuple[PlanView, ...]:
+    async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
         options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve)
         return await front.plan(await reading.read(_texts(body.files)), options)
 
     @router.post("/check", response_model=list[str], operation_id="check")
-    async def check(body: CheckBody) -> tuple[str, ...]:
+    async def check(body: CheckBody, large: Large = False) -> tuple[str, ...]:
         return await front.check(await reading.read(_texts(body.files)))
 
     @router.post("/delete", response_model=answers(ChangeView), operation_id="delete")
@@ -324,10 +320,12 @@ def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
     @router.get("/status", response_model=answer(Status), operation_id="status")
     async def status(fresh: bool = False) -> Response:
         listed = await front.listed(None, fresh)
-        groups, workloads = [await listing.parts(kind, only(kind, listed)) for kind in (Kind.GROUP, Kind.WORKLOAD)]
+        groups, workloads, stacks = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
         server = answer(Info).model_validate(front.info()).model_dump_json(by_alias=True).encode()
         last = b',"problems":%b}' % await json_array(await front.problems())
-        return _json(b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, last)
+        return _json(
+            b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
+        )
 
     @router.get("/clusters", response_model=answers(ClusterView), operation_id="clusters")
     async def clusters() -> tuple[ClusterView, ...]:
@@ -429,9 +427,11 @@ def _changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
         with cascade. if_generation: delete only if the object is at this generation."""
         return await Removal(who(request), cascade, orphan, why, if_generation).of_key(front, Key(kind, name))
 
-    @router.post("/{name}/scale", response_model=change, operation_id=f"scale_{kind}", responses=with_body)
-    async def scale(name: str, body: ScaleBody, request: Request) -> ChangeView:
-        return await front.scale(Key(kind, name), body.count, who(request), body.why, body.if_generation)
+    if kind is not Kind.STACK:
+
+        @router.post("/{name}/scale", response_model=change, operation_id=f"scale_{kind}", responses=with_body)
+        async def scale(name: str, body: ScaleBody, request: Request) -> ChangeView:
+            return await front.scale(Key(kind, name), body.count, who(request), body.why, body.if_generation)
 
     @router.post("/{name}/rollback", response_model=change, operation_id=f"rollback_{kind}", responses=with_body)
     async def rollback(name: str, body: RollbackBody, request: Request) -> ChangeView:

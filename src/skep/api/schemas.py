@@ -53,7 +53,7 @@ class FileBody(Body):
 Why = Annotated[str, Field(max_length=WHY_MAX)]
 # fail_fast: a million invalid files must not produce a million faults.
 Files = Annotated[list[FileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
-KindName = Literal["group", "workload"]
+KindName = Literal["group", "workload", "stack"]
 
 
 def _whole(given: object) -> object:
@@ -68,9 +68,11 @@ IfGeneration = Annotated[int, Field(ge=0), BeforeValidator(_whole)] | None
 class ApplyBody(Body):
     """Files to apply, all or none. adopt: take over existing members that lack skep's labels. resolve: resolve image
     tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
-    generation of the single object in the files, or 0 if it must not exist."""
+    generation of the single object in the files, or 0 if it must not exist. registryAuth: values of Docker's
+    X-Registry-Auth header, by stack and image."""
 
     files: Files
+    registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
     adopt: bool = False
     resolve: bool = False
     kind: KindName | None = None

@@ -19,7 +19,7 @@ from fastapi.exceptions import HTTPException
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
-from skep.api.errors import Problem, problem_json, problem_response
+from skep.api.errors import Problem, may_carry_stack, problem_json, problem_response
 from skep.model.errors import RefusedError, UnavailableError
 
 # --- Listening sockets
@@ -466,12 +466,15 @@ def _file_identity(path: Path) -> tuple[int, ...] | None:
 BODY_BYTES_MAX = 4 * 1024 * 1024
 """A spec is a few KiB; a folder of a thousand of them still fits."""
 
+STACK_BYTES_MAX = 16 * 1024 * 1024
+"""A stack carries its configs and secrets. Twelve configs of Docker's maximum size fit."""
+
 HELD_BYTES_MAX = 16 * 1024 * 1024
 """The total body size of all running requests. Parsing a body takes several times its size in memory."""
 
 
 class BodyLimit:
-    """Returns 413 for a body or Content-Length above BODY_BYTES_MAX, and 503 above HELD_BYTES_MAX. Starlette's own
+    """Returns 413 for a body or Content-Length above its limit, and 503 above HELD_BYTES_MAX. Starlette's own
     limit would respond in plain text."""
 
     def __init__(self, app: ASGIApp) -> None:
@@ -480,16 +483,17 @@ class BodyLimit:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         taken, told = 0, _content_length(scope)
+        limit = STACK_BYTES_MAX if may_carry_stack(scope) else BODY_BYTES_MAX
 
         async def receive_some() -> Message:
             nonlocal taken
-            if told > BODY_BYTES_MAX:
+            if told > limit:
                 raise HTTPException(413)
             message = await receive()
             size = len(message.get("body", b""))
             taken += size
             self._held += size
-            if taken > BODY_BYTES_MAX:
+            if taken > limit:
                 raise HTTPException(413)
             if self._held > HELD_BYTES_MAX:
                 raise HTTPException(503)

@@ -8,7 +8,8 @@ import os
 import sys
 
 from skep.blocking_http import quoted, write_json
-from skep.cli.output import INDENT, Failure, Refusal, Table, emit, plain, show
+from skep.cli.commands import STACK_FLAG, STACK_OPTIONS
+from skep.cli.output import INDENT, Failure, Refusal, Table, emit, flush, plain, show
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -51,13 +52,15 @@ def report_changes(
     *,
     count: bool = False,
     summed: bool = False,
+    quiet: bool = False,
 ) -> None:
     """Print the stored changes, then wait if requested. `count` marks a pure scaling. `summed` adds the totals."""
     emit(changes, form, lambda: _with_details(show(change_table(changes), nothing), changes, summed))
     if wait:
         from skep.cli.wait import goals, wait_for  # noqa: PLC0415 - only --wait needs it
 
-        wait_for(client, goals(changes, count), timeout_s)
+        flush()  # in a CI log, the changes must come before the progress
+        wait_for(client, goals(changes, count), timeout_s, quiet)
 
 
 def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], summed: bool) -> list[str]:
@@ -66,11 +69,24 @@ def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], su
     below = [line for row, one in zip(told, changes, strict=True) for line in (row, *details(one))]
     has_changes = any(one["change"] != "unchanged" for one in changes)
     is_new = any(one["change"] == "created" and one.get("effects") for one in changes)
-    return [header, *below, *([total(changes) + UNLESS_FOUND * is_new] if summed and has_changes else [])]
+    return [
+        header,
+        *below,
+        *([total(changes) + UNLESS_FOUND * is_new] if summed and has_changes and _needs_total(changes) else []),
+    ]
+
+
+def _needs_total(found: Sequence[Change]) -> bool:
+    """A single stack already ends with its own totals."""
+    return len(found) > 1 or any(not one.get("stack") for one in found)
 
 
 def details(one: Change) -> list[str]:
     """The changed fields, then their effects on members. An older server may send neither."""
+    if one.get("stack"):
+        from skep.cli.stack_tables import plan_lines  # noqa: PLC0415 - only stacks need it
+
+        return plan_lines(one["stack"])
     effects = [_effect(**effect) for effect in one.get("effects", ())] if one["change"] != "unchanged" else []
     return [f"{INDENT}{plain(text)}" for text in (*one.get("changed", ()), *effects)]
 
@@ -113,6 +129,32 @@ def _effect(effect: str, what: str, count: int, disks: bool, members: Iterable[s
 SUFFIXES = (".yaml", ".yml", ".json")
 STDIN = "standard input"
 """The name of `-` in error messages."""
+
+
+STACK_START = '{"Kind":"stack",'
+"""The start of a stack's text in a request."""
+STACK_TIMEOUT_S = 120.0
+"""The server compares a stack with the cluster and its registries before it responds."""
+_STACK_KEYS = ("services:", "include:", '"services":', '"include":')
+"""A quick test for stack files. `stack_files.is_stack_file` is the exact one."""
+
+
+def read_specs(names: Sequence[str], flags: Mapping[str, Any], names_only: bool = False) -> list[dict[str, str]]:
+    """Like `read_files`, but also converts stack files. `flags` are the command's options for stacks."""
+    files = read_files(names)
+    has_flags = any(flags.get(one.name, one.default) != one.default for one in (STACK_FLAG, *STACK_OPTIONS))
+    if not has_flags and not any(key in file["text"] for file in files for key in _STACK_KEYS):
+        return files
+    from skep.cli.stack_deploy import StackFlags, with_stacks  # noqa: PLC0415 - only stacks need it
+
+    return with_stacks(names, files, StackFlags(**flags), names_only)
+
+
+def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
+    """Send an apply, plan or check request. A stack needs more room and time than other specs."""
+    if not any(file["text"].startswith(STACK_START) for file in body["files"]):
+        return client.post(path, body)
+    return client.post(f"{path}?large=true", body, STACK_TIMEOUT_S)
 
 
 def read_files(names: Sequence[str]) -> list[dict[str, str]]:
@@ -174,11 +216,12 @@ def apply(
     wait: bool,
     timeout_s: float,
     form: str,
+    **stack_flags: Any,
 ) -> None:
-    """Create or update groups and workloads from files.
+    """Create or update groups, workloads and stacks from files.
 
-    The files may contain groups and workloads in any order. The command returns once the specs are stored. Add --wait
-    to wait until everything is ready.
+    The files may contain groups and workloads in any order, or be Docker stack files. The command returns once the
+    specs are stored. Add --wait to wait until everything is ready.
 
     \b
     Examples:
@@ -186,13 +229,14 @@ def apply(
       skep apply -f groups/ -f web.json --why "scale up for the sale"
       cat web.yaml | skep apply -f -
       skep apply -f web.yaml --if-generation 4
+      skep apply -f stack.yml --stack shop --adopt
     """
-    body = {"files": read_files(names), "adopt": adopt, "resolve": resolve}
-    changes = client.post("/v1/apply", with_reason(body, why, if_generation))
+    body = {"files": read_specs(names, stack_flags), "adopt": adopt, "resolve": resolve}
+    changes = post_files(client, "/v1/apply", with_reason(body, why, if_generation))
     report_changes(client, changes, wait, timeout_s, form, summed=True)
 
 
-def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str) -> int:
+def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, form: str, **stack_flags: Any) -> int:
     """Show the changes that apply would make.
 
     Changes nothing. Exits 0 if there are no changes, 1 if there are changes, and 255 on errors.
@@ -202,14 +246,16 @@ def plan(client: Client, names: tuple[str, ...], adopt: bool, resolve: bool, for
       skep plan -f examples/quickstart.yaml
       skep plan -f groups/ -o json
       skep plan -f web.yaml --adopt
+      skep plan -f stack.yml --stack shop --prune
     """
-    plans = _planned(client, {"files": read_files(names), "adopt": adopt, "resolve": resolve}, form)
+    plans = _planned(client, {"files": read_specs(names, stack_flags), "adopt": adopt, "resolve": resolve}, form)
     return 1 if any(one["change"] != "unchanged" or one["actions"] for one in plans) else 0
 
 
 def delete(
     client: Client,
     names: tuple[str, ...],
+    stack: str | None,
     cascade: bool,
     orphan: bool,
     if_generation: int | None,
@@ -218,18 +264,19 @@ def delete(
     timeout_s: float,
     form: str,
 ) -> None:
-    """Delete the groups and workloads named in files.
+    """Delete the groups, workloads and stacks named in files.
 
-    Workloads are deleted first, then workers, then managers. With --orphan, skep stops managing the containers and
-    machines and leaves them running, as `skep workload free` and `skep group free` do.
+    Stacks and workloads are deleted first, then workers, then managers. With --orphan, skep stops managing the
+    containers and machines and leaves them running, as `skep workload free` and `skep group free` do.
 
     \b
     Examples:
       skep delete -f examples/quickstart.yaml --wait
       skep delete -f managers.yaml --cascade
       skep delete -f web.yaml --orphan
+      skep delete -f stack.yml --stack shop
     """
-    body = {"files": read_files(names), "cascade": cascade, "orphan": orphan}
+    body = {"files": read_specs(names, {"stack": stack}, names_only=True), "cascade": cascade, "orphan": orphan}
     changes = client.post("/v1/delete", with_reason(body, why, if_generation))
     nothing = "Nothing to delete: the objects in these files do not exist."
     report_changes(client, changes, wait, timeout_s, form, nothing)
@@ -270,18 +317,19 @@ def store(
     wait: bool,
     timeout_s: float,
     form: str,
+    quiet: bool = False,
 ) -> None:
     """Apply the body's files. With `pretend`, only print the plan."""
     if pretend:
         _planned(client, {**body, "adopt": adopt}, form)
         return
-    changes = client.post("/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation))
-    report_changes(client, changes, wait, timeout_s, form, summed=True)
+    changes = post_files(client, "/v1/apply", with_reason({**body, "adopt": adopt}, why, if_generation))
+    report_changes(client, changes, wait, timeout_s, form, summed=True, quiet=quiet)
 
 
 def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
     # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
-    plans: list[dict[str, Any]] = client.post("/v1/plan", {k: v for k, v in body.items() if v is not False})
+    plans: list[dict[str, Any]] = post_files(client, "/v1/plan", {k: v for k, v in body.items() if v is not False})
     emit(plans, form, lambda: _plan_lines(plans))
     return plans
 
@@ -294,7 +342,7 @@ def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:
         count = max(1, len(one["actions"]) + len(one["notes"]))
         lines += [*rows[:count], *details(one)]
         rows = rows[count:]
-    return [*lines, total(plans)] if plans else lines
+    return [*lines, total(plans)] if _needs_total(plans) else lines
 
 
 # --- workload submit

@@ -412,7 +412,7 @@ DEPLOY = (
         "with_registry_auth",
         "--with-registry-auth",
         switch=True,
-        help="Accepted for compatibility. skep always sends the server's registry logins.",
+        help="Send your registry logins. The server's own logins are always sent.",
     ),
     Parameter("adopt", "--adopt", switch=True, help="Take over a stack that is already running."),
     Parameter("dry_run", "--dry-run", "--pretend", switch=True, help="Show the plan and change nothing."),
@@ -465,8 +465,17 @@ def _resource_commands(kind: str, named: str, removal: str) -> tuple[Command, ..
 
 
 def _stack_commands() -> tuple[Command, ...]:
-    fixed = {"kind": "stack"}
+    fixed, changes = {"kind": "stack"}, (IF_GENERATION, WHY, *WAITS, OUTPUT)
+    stacks = Parameter("names", metavar="NAME…", many=True, completes="stack")
+    services = Parameter("selected", metavar="[SERVICE…]", many=True, required=False, completes="service")
+    only_names = Parameter("quiet", "-q", "--quiet", switch=True, help="Print only the names.")
+    only_ids = Parameter("quiet", "-q", "--quiet", switch=True, help="Print only the IDs.")
+    no_trunc = Parameter("no_trunc", "--no-trunc", switch=True, help="Print each replica on one line, however long.")
+    to = Parameter(
+        "to", "--to", metavar="GENERATION", convert=count, help="Revision to restore. [default: the previous deploy]"
+    )
     return (
+        Command("stack deploy", "stack_deploy:deploy", STACK_NAME, STACK_FILES, *STACK_OPTIONS, *DEPLOY, *changes),
         Command(
             "stack render",
             "stack_files:render",
@@ -478,20 +487,43 @@ def _stack_commands() -> tuple[Command, ...]:
             client=False,
         ),
         Command("stack ls", "resources:ls", OUTPUT_WIDE, fixed=fixed),
+        Command("stack services", "stacks:services", STACK, services, only_names, OUTPUT),
+        Command("stack ps", "stacks:ps", STACK, services, only_ids, no_trunc, OUTPUT),
+        Command("stack describe", "stacks:describe", STACK, OUTPUT),
+        Command("stack logs", "stacks:logs", STACK, services, *LOG_OPTIONS),
+        Command("stack inspect", "resources:inspect", STACK, OUTPUT_SPEC, fixed=fixed),
         Command("stack history", "resources:history", STACK, OUTPUT, fixed=fixed),
+        Command("stack rollback", "stacks:rollback", STACK, to, *changes),
+        Command("stack retry", "resources:retry", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
+        Command("stack pause", "resources:pause", STACK, WHY, OUTPUT, fixed=fixed),
+        Command("stack resume", "resources:resume", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
+        Command("stack free", "resources:free", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
+        Command("stack rm", "stacks:rm", stacks, DETACH, *changes),
     )
 
 
 COMMANDS = (
-    Command("apply", "apply:apply", FILES, ADOPT, RESOLVE, IF_GENERATION, WHY, *WAITS, OUTPUT),
-    Command("plan", "apply:plan", FILES, ADOPT, RESOLVE, OUTPUT, failure_code=PLAN_FAILED),
-    Command("delete", "apply:delete", FILES, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, OUTPUT),
+    Command(
+        "apply", "apply:apply", FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, IF_GENERATION, WHY, *WAITS, OUTPUT
+    ),
+    Command("plan", "apply:plan", FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, OUTPUT, failure_code=PLAN_FAILED),
+    Command("delete", "apply:delete", FILES, STACK_FLAG, CASCADE, ORPHAN, IF_GENERATION, WHY, *WAITS, OUTPUT),
     Command("status", "status:status", OUTPUT_WIDE),
     Command("top", "top.command:top", ONCE, OUTPUT),
     Command(
         "wait",
         "wait:wait",
-        Parameter("keys", metavar="KEY…", many=True, completes="key"),
+        Parameter("keys", metavar="KEY…", many=True, completes="key", unless="names"),
+        Parameter(
+            "names",
+            "-f",
+            "--file",
+            metavar="PATH",
+            many=True,
+            completes="file",
+            help="Wait for the objects in this file.",
+        ),
+        STACK_FLAG,
         Parameter("gone", "--gone", switch=True, help="Wait until they are deleted. Missing ones count as deleted."),
         Parameter(
             "timeout_s",

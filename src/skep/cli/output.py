@@ -65,6 +65,7 @@ def _text(body: Mapping[str, Any]) -> str:
 
 COLOURS = {
     "Ready": 32,
+    "Completed": 32,
     "ready": 32,
     "answering": 32,
     "valid": 32,

@@ -1,4 +1,4 @@
-"""The commands that `skep group` and `skep workload` share. Their docstrings are templates for the help."""
+"""The commands that groups, workloads and stacks share. Their docstrings are templates for the help."""
 
 from __future__ import annotations
 
@@ -205,8 +205,7 @@ def delete(
 
 
 def _views(client: Client) -> Iterable[View]:
-    status = client.get("/v1/status")
-    return (*status["groups"], *status["workloads"])
+    return tables.objects(client.get("/v1/status"))
 
 
 def full_key(client: Client, text: str) -> str:
@@ -217,7 +216,7 @@ def full_key(client: Client, text: str) -> str:
     found = key_named(views, text)
     if not found:
         hint = similar_name(views, text) or "; list them with `skep status`"
-        raise Failure(f"no group or workload is named {text}{hint}")
+        raise Failure(f"no group, workload or stack is named {text}{hint}")
     return found
 
 
@@ -225,8 +224,8 @@ def event_key(client: Client, text: str) -> str:
     """Like `full_key`, for `skep logs`: accepts clusters, and names the right command for a replica."""
     kind, slash, name = text.partition("/")
     if slash:
-        if kind not in {"group", "workload", "cluster"} or not name:
-            raise Failure(f"{text} is not a valid key: use group/ID, workload/NAME or cluster/NAME")
+        if kind not in {"group", "workload", "stack", "cluster"} or not name:
+            raise Failure(f"{text} is not a valid key: use group/ID, workload/NAME, stack/NAME or cluster/NAME")
         return text
     views = _views(client) if "." in text else ()
     if not key_named(views, text) and any(f"workload/{text}".startswith(f"{view['key']}.") for view in views):
@@ -260,8 +259,8 @@ def key_named(views: Iterable[View], name: str) -> str:
 def validate_key(text: str) -> str:
     """Return a valid KIND/NAME unchanged, or raise Failure."""
     kind, _, name = text.partition("/")
-    if kind not in {"group", "workload"} or not name:
-        raise Failure(f"{text} is not a valid key: use group/ID or workload/NAME")
+    if kind not in {"group", "workload", "stack"} or not name:
+        raise Failure(f"{text} is not a valid key: use group/ID, workload/NAME or stack/NAME")
     return text
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import click
 
-from skep.cli.apply import read_files
+from skep.cli.apply import post_files, read_specs
 from skep.cli.client import Client, socket_path
 from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
 from skep.discovery import SYSTEM_STATE_DIR
@@ -121,12 +121,12 @@ def _checked_specs(names: tuple[str, ...], socket: str, faults: list[str]) -> tu
     """Validate locally, then on the server if one runs. Return the keys and whether a server was asked."""
     if not names:
         return [], False
-    files = _collect_errors(lambda: read_files(names), faults)
+    files = _collect_errors(lambda: read_specs(names, {}), faults)
     keys = _collect_errors(lambda: _parsed(files), faults) if files is not None else None
     if keys is None:
         return [], False
     try:
-        return Client(socket).post("/v1/check", {"files": files}), True
+        return post_files(Client(socket), "/v1/check", {"files": files}), True
     except NoServer:
         return keys, False
     except Refusal as error:

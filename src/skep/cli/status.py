@@ -222,8 +222,8 @@ def events(client: Client, follow: bool, since: tuple[int, float], form: str) ->
 def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form: str) -> None:
     """Show skep's decisions and their reasons.
 
-    Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, cluster/NAME, or a unique
-    name. For the output of containers, use `skep workload logs`.
+    Prints one line per event, oldest first. KEY selects one object: group/ID, workload/NAME, stack/NAME,
+    cluster/NAME, or a unique name. For the output of containers, use `skep workload logs` or `skep stack logs`.
 
     \b
     Examples:
@@ -236,9 +236,9 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
     named = event_key(client, key) if key else ""
     found = [] if follow else _read(client, named, since)
     is_misspelt = not follow and not found and "/" in key and warn_if_misspelt(client, key)
-    needs_hint = named.startswith("workload/") if named else sys.stdout.isatty() and sys.stderr.isatty()
+    needs_hint = named.startswith(("workload/", "stack/")) if named else sys.stdout.isatty() and sys.stderr.isatty()
     if form == "table" and needs_hint and not is_misspelt:
-        command = f"skep workload logs {plain(named.removeprefix('workload/')) or 'NAME'}"
+        command = "skep " + plain(named or "workload/NAME").replace("/", " logs ", 1)
         sys.stderr.write(f"These are skep's decisions. For the output of containers, run `{command}`.\n")
     if follow:
         _follow(client, named, since, form)
@@ -249,7 +249,7 @@ def logs(client: Client, key: str, follow: bool, since: tuple[int, float], form:
 def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, Any]]:
     number, ago_s = since
     earliest_s = time.time() - ago_s if ago_s else 0.0
-    return [one for one in client.get(_query(key, number)) if one["atSeconds"] >= earliest_s]
+    return [one for one in _select(client, key, client.get(_query(key, number))) if one["atSeconds"] >= earliest_s]
 
 
 def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
@@ -276,12 +276,22 @@ def _poll_events(client: Client, key: str, since: tuple[int, float]) -> Iterator
     while True:
         if batch := client.get(f"{_query(key, number)}&wait_s={wait_s:g}", LISTEN_S + 10):
             number = batch[-1]["seq"]
-            yield [found for found in batch if found["atSeconds"] >= earliest_s]
+            yield [found for found in _select(client, key, batch) if found["atSeconds"] >= earliest_s]
         wait_s = LISTEN_S
 
 
 def _query(key: str, number: int) -> str:
-    return f"/v1/events?since={number}" + (f"&key={quoted(key)}" if key else "")
+    return f"/v1/events?since={number}" + (f"&key={quoted(key)}" if key and not key.startswith("stack/") else "")
+
+
+def _select(client: Client, key: str, found: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    """For a stack, keep its own events and those of its present and former services. The server filters other keys."""
+    kind, _, name = key.partition("/")
+    if kind != "stack":
+        return found
+    others = {view["key"] for view in client.get("/v1/workloads") if view["stack"] != name}
+    services = {one["key"] for one in found if one["key"].startswith(f"workload/{name}_")} - others
+    return [one for one in found if one["key"] == key or one["key"] in services]
 
 
 class _EventColumns:
@@ -307,7 +317,7 @@ IMAGE_S = 900.0
 
 
 def status(client: Client, form: str) -> None:
-    """Show the status of all groups and workloads.
+    """Show the status of all groups, stacks and workloads.
 
     Problems follow the table, sorted by who acts next, each with its cause and its next step.
 
@@ -325,7 +335,7 @@ def status(client: Client, form: str) -> None:
 
 def _status_lines(found: View, wide: bool) -> list[str]:
     server = found["server"]
-    views = [*found["groups"], *found["workloads"]]
+    views = tables.objects(found)
     engine = server["engine"] or "none on this host"
     head = [f"skep {server['version']}, controller {server['controller']}, engine {engine}", ""]
     ready = {view["name"] for view in found["workloads"] if view["converged"]}
@@ -333,7 +343,7 @@ def _status_lines(found: View, wide: bool) -> list[str]:
     if not views:
         return [*head, "No groups or workloads yet. Create some with `skep apply -f FILE`.", *problems]
     lines = [*head, *show(tables.keys(views, tables.WIDE if wide else tables.STATUS))]
-    members = tables.members(views)
+    members = tables.members(found["groups"])
     return [*lines, "", *show(members), *problems] if wide and members.rows else lines + problems
 
 

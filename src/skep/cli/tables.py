@@ -88,8 +88,9 @@ def state_of(view: View) -> State:
                 continue  # resumed, but not reconciled yet
             if condition["reason"] in REASON_STATES:
                 return State(REASON_STATES[condition["reason"]], plain(condition["message"]))
-            if condition["reason"] == "RevisionFailed":  # avoids "Failed: RevisionFailed: this release failed"
-                return State(word, f"{_words('', condition['message'])} [RevisionFailed]")
+            if condition["reason"] in {"RevisionFailed", "DeployFailed", "ServiceFailed"}:
+                # avoids "Failed: RevisionFailed: this release failed"
+                return State(word, f"{_words('', condition['message'])} [{condition['reason']}]")
             reason = "" if word in {*WITHOUT_REASON, condition["reason"]} else condition["reason"]
             return State(word, _words(reason, condition["message"]))
     return State("Removing" if view["removed"] else "Progressing", _activity(view, found.get("Progressing")))
@@ -100,6 +101,13 @@ def advice(view: View) -> str:
     word = state_of(view).word
     text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
     return text.format_map(view)
+
+
+def troubled_services(stack: View) -> list[str]:
+    """The workloads of the services that are not ready, or that caused an automatic rollback."""
+    cause = _rollback_detail(stack)
+    failed = [one["id"] for one in stack["members"] if one["life"] == "failed" or f"service {one['slot']}:" in cause]
+    return failed or [one["id"] for one in stack["members"] if one["life"] in {"deploying", "degraded"}]
 
 
 def _rollback_detail(view: View) -> str:
@@ -306,12 +314,14 @@ def _generation(view: View) -> str:
 def facts(view: View) -> list[str]:
     """The name-value lines at the top of `describe`."""
     state = state_of(view)
+    unit = " services" if view["kind"] == "stack" else ""
     pairs = (
         ("Name", view["name"]),
         ("Kind", view["kind"] + (f" ({view['role']})" if view["role"] else "")),
         ("Cluster", view["cluster"]),
         ("Image", view["image"]),
-        ("Ready", f"{view['ready']} of {view['desired']} ({view['outdated']} outdated)"),
+        ("Stack", view.get("stack", "")),
+        ("Ready", f"{view['ready']} of {view['desired']}{unit} ({view['outdated']} outdated)"),
         ("Generation", _generation(view)),
         ("Observed", f"{age(view['observedAgeSeconds'])} ago" if view["observedAgeSeconds"] >= 0 else "not yet"),
         ("Endpoints", ", ".join(view["endpoints"])),

@@ -11,15 +11,16 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Protocol
 
 from skep.blocking_http import quoted, read_json
+from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import Client
-from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, moment, plain
+from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
-from skep.cli.tables import state_of
+from skep.cli.tables import objects, state_of, troubled_services
 
 if TYPE_CHECKING:
     from skep.cli.tables import View
@@ -92,8 +93,11 @@ class LiveProgress:
 
 
 @contextmanager
-def open_progress() -> Iterator[Progress]:
+def open_progress(quiet: bool = False) -> Iterator[Progress]:
     """Choose the display that suits stderr."""
+    if quiet:
+        yield LiveProgress(lambda _: None)
+        return
     if not sys.stderr.isatty() or os.environ.get("TERM") == "dumb":
         yield PlainProgress()
         return
@@ -207,11 +211,11 @@ def goals(changes: Sequence[Mapping[str, Any]], count: bool = False) -> tuple[Go
     return tuple(Goal(one["key"], one["generation"], one["change"] in DELETIONS, count, own=True) for one in changes)
 
 
-def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
+def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bool = False) -> None:
     """Return once all goals are met. Raises Failure if a goal fails or the time runs out."""
     began_s, rivals = time.monotonic(), CompetingChanges(client)
     deadline_s = began_s + timeout_s
-    with open_progress() as progress:
+    with open_progress(quiet) as progress:
         while True:
             views = _read(client, deadline_s, progress)
             waited_s = time.monotonic() - began_s if timeout_s else math.inf
@@ -219,23 +223,41 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float) -> None:
                 _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
                 for goal in wanted
             ]
-            progress.show(lines)
+            progress.show([row for line in lines for row in _with_services(line, views.get(line.key))])
             if all(line.done for line in lines):
                 return
             if any(line.failed for line in lines):
-                raise _with_output(client, {line: _failure(line) for line in lines if line.failed})
+                raise _with_output(client, views, {line: _failure(line) for line in lines if line.failed})
             if time.monotonic() >= deadline_s:
                 late = f"not done after {age(timeout_s)}"
-                raise _with_output(client, {line: f"{line.key} {late}: {line.text}" for line in lines if not line.done})
+                messages = {line: f"{line.key} {late}: {line.text}" for line in lines if not line.done}
+                raise _with_output(client, views, messages)
             time.sleep(POLL_S)
 
 
-def _with_output(client: Client, messages: Mapping[Line, str]) -> Failure:
+def _with_services(line: Line, view: View | None) -> list[Line]:
+    """Put a line for each service of a stack before the stack's own line."""
+    if view is None or view["kind"] != "stack" or view["observedGeneration"] < view["generation"]:
+        return [line]
+    services = [
+        Line(
+            plain(one["id"]),
+            f"{one['running']}/{one['wanted']}",
+            one["life"].capitalize(),
+            localised(plain(one["detail"])),
+        )
+        for one in view["members"]
+    ]
+    return [*services, replace(line, detail="") if line.word == "Progressing" else line]
+
+
+def _with_output(client: Client, views: Mapping[str, View], messages: Mapping[Line, str]) -> Failure:
     """A failure with these messages, followed by the last output of each workload's failed container."""
     from skep.cli.workload_logs import last_outputs  # noqa: PLC0415 - only a failure needs it
 
     keys = [line.key.partition("/") for line in messages if line.word not in {"Replaced", "Removed", "Removing"}]
     workloads = [name for kind, _, name in keys if kind == "workload"]
+    workloads += [one for kind, _, name in keys if kind == "stack" for one in troubled_services(views[f"stack/{name}"])]
     return Failure("\n".join([*messages.values(), *last_outputs(client, workloads)]))
 
 
@@ -256,7 +278,7 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
         return Line(goal.key, "-", "Gone" if goal.gone else "Removed", "", done=goal.gone, failed=not goal.gone)
     state, undone = state_of(view), _rollback_reason(goal, view)
     if undone and not goal.gone:
-        return Line(goal.key, f"{view['ready']}/{view['desired']}", "RolledBack", undone, failed=True)
+        return _rolled_back(view, undone)
     as_paused = state.word == "Paused" and goal.count
     done = (state.word == "Ready" or (as_paused and _is_counted(view))) and view["generation"] >= goal.generation
     done, ready = done and not goal.gone, f"{view['ready']}/{view['desired']}"
@@ -265,6 +287,17 @@ def judge(goal: Goal, view: View | None, waited_s: float = math.inf) -> Line:
     done = done and view["observedAgeSeconds"] <= waited_s
     failed = state.final and not (goal.gone or as_paused)
     return Line(goal.key, ready, state.word, state.detail, done=done, failed=failed)
+
+
+def _rolled_back(view: View, reason: str) -> Line:
+    """The wait for a stack lasts until its rollback ends, because only then do its services match each other."""
+    state = state_of(view)
+    line = Line(view["key"], f"{view['ready']}/{view['desired']}", "RolledBack", reason, failed=True)
+    if view["kind"] != "stack" or state.word == "Ready":
+        return line
+    if state.final:
+        return replace(line, word="Failed", detail=f"{reason}. The rollback did not complete: {state.detail}")
+    return replace(line, word="RollingBack", failed=False)
 
 
 def _is_counted(view: View) -> bool:
@@ -304,8 +337,7 @@ def first_views(client: Client, timeout_s: float) -> dict[str, View]:
 
 def views_of(client: Client) -> dict[str, View]:
     """Fresh views of all objects, by key."""
-    status = client.get("/v1/status?fresh=true")
-    return {view["key"]: view for view in (*status["groups"], *status["workloads"])}
+    return {view["key"]: view for view in objects(client.get("/v1/status?fresh=true"))}
 
 
 def _failure(line: Line) -> str:
@@ -317,19 +349,30 @@ def _failure(line: Line) -> str:
 # --- The wait command
 
 
-def wait(client: Client, keys: tuple[str, ...], gone: bool, timeout_s: float) -> None:
-    """Wait until groups and workloads are ready.
+def wait(
+    client: Client, keys: tuple[str, ...], names: tuple[str, ...], stack: str | None, gone: bool, timeout_s: float
+) -> None:
+    """Wait until groups, workloads and stacks are ready.
 
-    KEY is group/ID, workload/NAME, or a unique name. If an object is being deleted, waits until it is gone. Exits 0 on
-    success. On failure or timeout, prints the reason and exits 1.
+    KEY is group/ID, workload/NAME, stack/NAME, or a unique name. If an object is being deleted, waits until it is gone.
+    Exits 0 on success. On failure or timeout, prints the reason and exits 1.
 
     \b
     Examples:
       skep wait workload/web
       skep wait managers workers web --timeout 5m
       skep wait workload/old --gone
+      skep wait -f stack.yml --stack shop
     """
-    wait_for(client, _goals(first_views(client, timeout_s), keys, gone), timeout_s)
+    files = read_specs(names, {"stack": stack}, names_only=True)
+    views = first_views(client, timeout_s)
+    wait_for(client, _goals(views, (*keys, *_keys_in(client, files)), gone), timeout_s)
+
+
+def _keys_in(client: Client, files: Sequence[Mapping[str, str]]) -> list[str]:
+    specs = [file for file in files if not file["text"].startswith(STACK_START)]
+    stacks = [f"stack/{read_json(file['text'].encode())['Name']}" for file in files if file not in specs]
+    return [*(client.post("/v1/check", {"files": specs}) if specs else ()), *stacks]
 
 
 def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list[Goal]:

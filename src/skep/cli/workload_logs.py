@@ -25,16 +25,7 @@ RECONNECTS_MAX = 20
 """Consecutive attempts to resume that make no progress. With --follow, there is no limit."""
 
 
-def logs(
-    client: Client,
-    name: str,
-    follow: bool,
-    since: tuple[int, float | None],
-    tail: int | None,
-    timestamps: bool,
-    no_prefix: bool,
-    form: str,
-) -> int:
+def logs(client: Client, name: str, **options: Any) -> int:
     """Show the output of a workload's containers.
 
     Merges the output of all replicas on all nodes by time, including containers that have exited. NAME is a workload,
@@ -51,12 +42,27 @@ def logs(
       skep workload logs web.3 --since 10m --timestamps
       skep workload logs web --no-prefix 2>&1 | grep ERROR
     """
+    return print_logs(client, f"{path_of('workload', name.removeprefix('workload/'))}/logs", name, **options)
+
+
+def print_logs(
+    client: Client,
+    path: str,
+    name: str,
+    follow: bool,
+    since: tuple[int, float | None],
+    tail: int | None,
+    timestamps: bool,
+    no_prefix: bool,
+    form: str,
+) -> int:
+    """Print the log stream at the API path, and return the exit code. Messages refer to its source as `name`."""
     at_ns, ago_s = since
     now_ns = time.time_ns()
     since_ns = max(0, at_ns) if ago_s is None else now_ns - int(min(ago_s * 1e9, now_ns))
     query = f"follow={int(follow)}&since={since_ns // 10**9}.{since_ns % 10**9:09d}"
     query += "" if tail is None else f"&tail={tail}"
-    stream = EventStream(client, f"{path_of('workload', name.removeprefix('workload/'))}/logs?{query}")
+    stream = EventStream(client, f"{path}{'&' if '?' in path else '?'}{query}")
     printer, code = _Printer(prefix=not no_prefix, timestamps=timestamps), 0
     if follow:
         _close_with_stdout(stream)

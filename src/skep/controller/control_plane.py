@@ -329,6 +329,9 @@ class ControlPlane:
         """Store the specs. The next reconcile flushes the events, so the caller waits for only one disk write."""
         return await self._repair_records(await self._commands.apply(files, who, options))
 
+    def remember_logins(self, stack: str, logins: Mapping[str, str]) -> None:
+        self.client_logins.remember(stack, logins)
+
     async def _repair_records(self, changes: tuple[ChangeView, ...]) -> tuple[ChangeView, ...]:
         """Reset unreadable records of the changed objects. Such a record blocks its object until the next change."""
         for change in changes:
@@ -554,6 +557,14 @@ class ControlPlane:
         self, name: str, options: LogOptions, cursor: str = "", failed: bool = False
     ) -> MergedLog | CanaryLog:
         return await self._logs.open(name, options, cursor, failed)
+
+    async def stack_logs(self, name: str, workloads: Sequence[str], options: LogOptions, cursor: str = "") -> MergedLog:
+        async def deployed() -> list[str]:
+            await self._catalog.require(Key(Kind.STACK, name))
+            owned = [d.key.name for d in await self._catalog.list(Kind.WORKLOAD) if d.owner and d.owner.stack == name]
+            return [one for one in owned if one in workloads or not workloads]
+
+        return await self._logs.open_several(deployed, options, cursor)
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         """Return the events after `since`, optionally of one key. Waits up to `wait_s` for the first."""

@@ -2,7 +2,7 @@
 
 import asyncio
 import heapq
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
@@ -32,6 +32,9 @@ CANARY_TIMEOUT_S = 3.0
 
 NOT_STARTED = frozenset({"created", "preparing", "ready"})
 
+ListReplicas = Callable[[float], Awaitable[Sequence[Replica]]]
+"""Takes the maximum age of the list, in seconds."""
+
 
 class _Listing:
     """The replicas that a name selects. All streams of that name share it, to limit the load on the managers."""
@@ -56,6 +59,12 @@ class _Listing:
             if not missing_ok:
                 raise
             await self._replicas.split(self._name)
+            return ()
+
+    async def get_if_deployed(self, age_s: float) -> Sequence[Replica]:
+        try:
+            return await self.get(age_s, missing_ok=False)
+        except NotFoundError:
             return ()
 
 
@@ -97,7 +106,7 @@ class WorkloadLogs:
     ) -> "MergedLog | CanaryLog":
         """Start reading the logs of `web` or `web.3`. `failed` selects only the container that failed last."""
         positions = decode_cursor(cursor) if cursor else None
-        listing = self._listings.setdefault(name, _Listing(self._replicas, self._clock, name))
+        listing = self._listing(name)
         replicas = await listing.get(missing_ok=bool(cursor))
         if failed:
             if (canary := self._canaries.get(name)) and canary.is_last_failure(replicas):
@@ -105,8 +114,28 @@ class WorkloadLogs:
             replicas = sorted((one for one in replicas if one.failed), key=lambda one: one.created_s)[-1:]
         log = MergedLog(self._connections, self._clock, options, replicas, positions)
         if options.follow:
-            log.watch(listing)
+            log.watch(lambda age_s: listing.get(age_s, missing_ok=True))
         return log
+
+    async def open_several(
+        self, workloads: Callable[[], Awaitable[Sequence[str]]], options: LogOptions, cursor: str = ""
+    ) -> "MergedLog":
+        """Start reading the logs of a changing set of workloads. A NotFoundError from `workloads` ends the stream."""
+        listings: list[_Listing] = []  # keeps the shared listings alive between calls
+
+        async def replicas(age_s: float) -> list[Replica]:
+            listings[:] = map(self._listing, await workloads())
+            found = await asyncio.gather(*(listing.get_if_deployed(age_s) for listing in listings))
+            return [replica for part in found for replica in part]
+
+        positions = decode_cursor(cursor) if cursor else None
+        log = MergedLog(self._connections, self._clock, options, await replicas(0.0), positions)
+        if options.follow:
+            log.watch(replicas)
+        return log
+
+    def _listing(self, name: str) -> _Listing:
+        return self._listings.setdefault(name, _Listing(self._replicas, self._clock, name))
 
     async def keep_canary(self, workload: str, cluster: str, task: Task, node: Node | None) -> None:
         """Read the last lines of a failed canary before it is removed. Errors only leave the lines out."""
@@ -164,7 +193,7 @@ class MergedLog:
                 position.unlisted = True
         self._update(replicas, in_backlog=True)
 
-    def watch(self, listing: _Listing) -> None:
+    def watch(self, listing: ListReplicas) -> None:
         """Also read the containers that the listing shows later."""
         self._watcher = asyncio.create_task(self._watch(listing), name="list replicas for logs")
         self._watcher.add_done_callback(lambda _: self._changed.set())
@@ -197,13 +226,13 @@ class MergedLog:
             names.append(replica)
         self._changed.set()
 
-    async def _watch(self, listing: _Listing) -> None:
+    async def _watch(self, listing: ListReplicas) -> None:
         """Track the replicas until the workload is deleted and all logs have ended."""
         is_failing = False
         while True:
             await self._clock.sleep(LIST_INTERVAL_S)
             try:
-                self._update(await listing.get(LIST_INTERVAL_S / 2, missing_ok=True))
+                self._update(await listing(LIST_INTERVAL_S / 2))
                 is_failing = False
             except NotFoundError:
                 self._update(())

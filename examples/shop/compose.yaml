@@ -1,0 +1,36 @@
+# A small stack for the quickstart's Swarm: a web server with a config, and a client that starts once it is healthy.
+#
+#   skep stack deploy -c examples/shop/compose.yaml shop --wait
+#   skep stack logs shop --follow
+#
+# Edit index.html and deploy again: skep rolls out the new config, and restarts only `web`.
+name: shop
+
+services:
+  web:
+    image: skep/web:1
+    entrypoint: httpd -f -p 8080 -h /www
+    init: true
+    configs:
+      - {source: page, target: /www/index.html}
+    ports:
+      - {target: 8080, mode: host}  # each replica gets a free port on its node
+    healthcheck:
+      test: wget -q -O /dev/null http://127.0.0.1:8080/
+      interval: 2s
+    deploy:
+      replicas: ${WEB_REPLICAS:-2}
+      endpoint_mode: dnsrr          # also works on kernels without IPVS
+
+  visitor:
+    image: skep/web:1
+    entrypoint: sh -c 'while true; do wget -q -O - http://web:8080/; sleep 5; done'
+    init: true
+    depends_on:
+      web: {condition: service_healthy}
+    deploy:
+      endpoint_mode: dnsrr
+
+configs:
+  page:
+    file: ./index.html

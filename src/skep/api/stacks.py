@@ -1,0 +1,190 @@
+"""The routes that only stacks have: deploying stack files, and listing services."""
+
+import asyncio
+import base64
+import errno
+import posixpath
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Annotated, Literal
+
+from fastapi import APIRouter, Query, Request
+from pydantic import Field
+
+from skep.api.control_plane_api import ControlPlaneApi, who
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.schemas import FILE_NAME_MAX, FILES_MAX, Body, FileBody, IfGeneration, StrictRoute, Why, answer, answers
+from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
+from skep.model.spec import Key, Kind, StackSpec
+from skep.model.stack import ResolveImage
+from skep.model.views import ApplyOptions, ChangeView, KeyView, MemberView, PlanView
+from skep.specs.parse import SourceFile, prepared
+from skep.specs.stack import request_text
+
+Names = Annotated[list[Annotated[str, Field(max_length=FILE_NAME_MAX)]], Field(max_length=FILES_MAX, fail_fast=True)]
+
+
+class StackFileBody(FileBody):
+    """A stack file, or a file that it refers to. name: its path, relative to `directory`. encoding: of `text`."""
+
+    encoding: Literal["utf-8", "base64"] = "utf-8"
+
+
+class StackPlanBody(Body):
+    """A stack's files. The server reads nothing from its own disk or environment.
+
+    composeFiles: the names of the stack files among `files`, in merge order; defaults to the first file. environment:
+    the variables. directory: the absolute path that relative paths start from; required for relative bind mounts. The
+    other fields work like the flags of `skep stack deploy`.
+    """
+
+    files: Annotated[list[StackFileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
+    compose_files: Names = Field(default_factory=list)
+    environment: dict[str, str] = Field(default_factory=dict)
+    env_files: Names = Field(default_factory=list)
+    profiles: Names = Field(default_factory=list)
+    directory: Annotated[str, Field(max_length=FILE_NAME_MAX)] = ""
+    cluster: str = ""
+    adopt: bool = False
+    prune: bool = False
+    resolve_image: ResolveImage = "always"
+    rollback_on_failure: bool = False
+
+
+class StackDeployBody(StackPlanBody):
+    """The fields of a stack's plan request. why and ifGeneration work as in apply. registryAuth: the value of Docker's
+    X-Registry-Auth header for each image."""
+
+    registry_auth: dict[str, str] | None = None
+    why: Why = ""
+    if_generation: IfGeneration = None
+
+
+@dataclass(frozen=True, slots=True)
+class StackDeployResult:
+    """The stored change, and `warnings` about the files, such as ignored keys."""
+
+    change: ChangeView
+    warnings: tuple[Fault, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class StackPlanResult:
+    """The plan, and `warnings` about the files, such as ignored keys."""
+
+    plan: PlanView
+    warnings: tuple[Fault, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class StackServiceView:
+    """A service of a stack. `name` is also the name of its workload, and `state` is its `life` as a member of the
+    stack. `image`, `endpoints` and `replicas` are empty until skep has deployed the service."""
+
+    name: str
+    state: str
+    detail: str
+    ready: int
+    desired: int
+    image: str = ""
+    endpoints: tuple[str, ...] = ()
+    replicas: tuple[MemberView, ...] = ()
+
+
+def stacks_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
+    """The routes below /v1/stacks/{name}. `parses` limits the threads that parse files."""
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404))
+    with_body = problems(409, 415, 502)
+
+    async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]]:
+        async with parses:
+            return await asyncio.to_thread(_read, name, body)
+
+    @router.post(
+        "/{name}/deploy", response_model=answer(StackDeployResult), operation_id="deploy_stack", responses=with_body
+    )
+    async def deploy(name: str, body: StackDeployBody, request: Request) -> StackDeployResult:
+        """Create or update a stack from stack files."""
+        file, warnings = await read(name, body)
+        options = ApplyOptions(Kind.STACK, body.adopt, why=body.why, if_generation=body.if_generation)
+        if body.registry_auth is not None:
+            front.remember_logins(name, body.registry_auth)
+        (change,) = await front.apply([file], who(request), options)
+        return StackDeployResult(change, warnings)
+
+    @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack", responses=with_body)
+    async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
+        """Preview a deploy without changing anything."""
+        file, warnings = await read(name, body)
+        (planned,) = await front.plan([file], ApplyOptions(Kind.STACK, body.adopt))
+        return StackPlanResult(planned, warnings)
+
+    @router.get("/{name}/services", response_model=answers(StackServiceView), operation_id="list_stack_services")
+    async def services(name: str, service: Annotated[list[str], Query(default_factory=list)]) -> list[StackServiceView]:
+        """List the services with their replicas. service: only this one; may be repeated."""
+        members = select_services(await front.view(Key(Kind.STACK, name)), service)
+        return await asyncio.gather(*(_service_view(front, member) for member in members))
+
+    return router
+
+
+def select_services(stack: KeyView, names: Sequence[str]) -> Sequence[MemberView]:
+    """The services with these short or full names, or all if there are no names. Raises NotFoundError."""
+    known = {member.id: member for member in stack.members} | {member.slot: member for member in stack.members}
+    for name in names:
+        if name not in known:
+            hint = did_you_mean(name, known) or f"; list them with `skep stack services {stack.name}`"
+            raise NotFoundError(f"{stack.key} has no service {name}{hint}")
+    return list(dict.fromkeys(known[name] for name in names)) or stack.members
+
+
+async def _service_view(front: ControlPlaneApi, member: MemberView) -> StackServiceView:
+    summary = (member.id, member.life, member.detail, member.running, member.wanted)
+    try:
+        workload = await front.view(Key(Kind.WORKLOAD, member.id))
+    except NotFoundError:
+        return StackServiceView(*summary)
+    return StackServiceView(*summary, workload.image, workload.endpoints, workload.members)
+
+
+# --- Reading the files of a request
+
+NO_DIRECTORY = "/.no-directory"
+"""Stands in for a missing `directory`, and so reveals relative bind mounts."""
+PARENTS_MAX = 32
+"""The stand-in is nested this deep, so that `../data` stays inside it."""
+
+
+def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]]:
+    from skep.specs.compose.host import Host  # noqa: PLC0415 - would slow the server's start
+    from skep.specs.compose.reader import read_stack  # noqa: PLC0415
+
+    if body.directory and not posixpath.isabs(body.directory):
+        raise InvalidError([Fault("must be an absolute path", "directory")])
+    directory = body.directory or NO_DIRECTORY + "/_" * PARENTS_MAX
+    contents = {posixpath.normpath(posixpath.join(directory, file.name)): _content(file) for file in body.files}
+
+    def read(path: str) -> bytes:
+        try:
+            return contents[posixpath.normpath(posixpath.join(directory, path))]
+        except KeyError:
+            raise FileNotFoundError(errno.ENOENT, "it is not among the files of the request") from None
+
+    paths = body.compose_files or [body.files[0].name]
+    host = Host(read, body.environment, directory)
+    stack = read_stack(paths, name, host, env_files=body.env_files, profiles=body.profiles)
+    text = request_text(
+        StackSpec(name, stack.contents, body.cluster, body.prune, body.rollback_on_failure, body.resolve_image)
+    )
+    if NO_DIRECTORY in text:
+        raise InvalidError([Fault("is required, because a bind mount has a relative path", "directory")])
+    return prepared(SourceFile(paths[0], text)), stack.warnings
+
+
+def _content(file: StackFileBody) -> bytes:
+    if file.encoding == "utf-8":
+        return file.text.encode()
+    try:
+        return base64.b64decode(file.text.replace("\n", ""), validate=True)
+    except ValueError:
+        raise InvalidError([Fault("is not valid base64", file=file.name)]) from None

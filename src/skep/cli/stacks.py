@@ -1,0 +1,155 @@
+"""The commands that show and manage a deployed stack. Those that all kinds share are in `resources.py`."""
+
+from __future__ import annotations
+
+from skep.blocking_http import quoted
+from skep.cli import resources, stack_tables, tables
+from skep.cli.apply import report_changes, with_query
+from skep.cli.output import Failure, Refusal, emit, plain, say, show, show_whole
+from skep.cli.resources import path_of
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+    from skep.cli.client import Client
+    from skep.cli.tables import View
+
+
+def services(client: Client, name: str, selected: tuple[str, ...], quiet: bool, form: str) -> None:
+    """List the services of a stack.
+
+    \b
+    Examples:
+      skep stack services shop
+      skep stack services shop web -o json
+    """
+    found = client.get(_path(name, "services", selected))
+    if quiet:
+        say(*(plain(one["name"]) for one in found))
+    else:
+        emit(found, form, lambda: show(stack_tables.services(found), f"stack/{name} has no services."))
+
+
+def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_trunc: bool, form: str) -> None:
+    """List the replicas of a stack.
+
+    Shows the node, state, restarts, next action and last error of each replica.
+
+    \b
+    Examples:
+      skep stack ps shop
+      skep stack ps shop web db
+    """
+    found = [
+        {"service": service["name"], **replica}
+        for service in client.get(_path(name, "services", selected))
+        for replica in service["replicas"]
+    ]
+    if quiet:
+        say(*(plain(one["id"]) for one in found if one["id"]))
+        return
+    table = stack_tables.replicas(found)
+    lines = table.lines() if no_trunc else show_whole(table)
+    emit(found, form, lambda: lines if found else [f"No replicas. See `skep stack services {name}`."])
+
+
+def describe(client: Client, name: str, form: str) -> None:
+    """Show the status of a stack in detail.
+
+    Shows the conditions, the services, and the last output of failed containers.
+
+    \b
+    Example:
+      skep stack describe shop
+    """
+    view = client.get(path_of("stack", name))
+    emit(view, form, lambda: _description(client, view))
+
+
+def _description(client: Client, view: View) -> list[str]:
+    lines = tables.facts(view)
+    for table in (tables.conditions(view), stack_tables.services(client.get(_path(view["name"], "services", ())))):
+        lines += ["", *show_whole(table)] if table.rows else []
+    if troubled := tables.troubled_services(view):
+        from skep.cli.workload_logs import last_outputs  # noqa: PLC0415 - only a failure needs it
+
+        lines += last_outputs(client, troubled)
+    return lines
+
+
+def logs(client: Client, name: str, selected: tuple[str, ...], **options: Any) -> int:
+    """Show the output of a stack's containers.
+
+    Merges the output of all services, or of the given ones, by time. With --follow, also shows services that are
+    deployed later. If some output cannot be read, prints the rest, names the missing replicas and exits 1. For skep's
+    own decisions, use `skep logs`.
+
+    \b
+    Examples:
+      skep stack logs shop --follow --tail 20
+      skep stack logs shop web db --since 10m
+    """
+    from skep.cli.workload_logs import print_logs  # noqa: PLC0415 - only this command needs it
+
+    return print_logs(client, _path(name, "logs", selected), ", ".join(selected) or name, **options)
+
+
+def rollback(client: Client, **options: Any) -> None:
+    """Roll a whole stack back to an earlier deploy.
+
+    Restores the services, configs and secrets of that deploy as a new revision. The data in volumes is not restored.
+    `skep stack history` lists the revisions.
+
+    \b
+    Examples:
+      skep stack rollback shop --wait
+      skep stack rollback shop --to 3 --why "revision 4 loses orders"
+    """
+    resources.rollback(client, "stack", **options)
+
+
+def rm(
+    client: Client,
+    names: tuple[str, ...],
+    if_generation: int | None,
+    why: str,
+    detach: bool,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Delete stacks, but keep their volumes.
+
+    Removes the services, then the networks, configs and secrets. To leave a stack running, use `skep stack free`.
+    Aliases: remove, down.
+
+    \b
+    Examples:
+      skep stack rm shop --wait
+      skep stack rm shop monitoring
+    """
+    check_detach(detach, wait)
+    if if_generation is not None and len(names) > 1:
+        raise Failure("--if-generation requires exactly one stack")
+    condition = "" if if_generation is None else f"if_generation={if_generation}"
+    changes, errors = [], []
+    for path in dict.fromkeys(path_of("stack", name) for name in names):
+        try:
+            changes += client.delete(with_query(path, why, condition))
+        except Refusal as refusal:
+            errors.append(str(refusal))
+    if changes:
+        report_changes(client, changes, wait, timeout_s, form)
+    if errors:
+        raise Failure("\n".join(errors))
+
+
+def check_detach(detach: bool, wait: bool) -> None:
+    """Raise Failure if the flags contradict each other."""
+    if detach and wait:
+        raise Failure("--detach cannot be combined with --wait or --detach=false")
+
+
+def _path(stack: str, route: str, selected: tuple[str, ...]) -> str:
+    return with_query(f"{path_of('stack', stack)}/{route}", "", *(f"service={quoted(one)}" for one in selected))
