@@ -13,6 +13,7 @@ from skep.model.engine import (
     Compute,
     Container,
     ContainerOrigin,
+    DataVolume,
     EngineEvent,
     EngineInfo,
     Image,
@@ -87,13 +88,36 @@ class Store(Protocol):
 # --- Engines
 
 
+class DataVolumes(Protocol):
+    """The volumes in which a plain Engine holds configs and secrets. On the host, only root can read them."""
+
+    async def list(self) -> Sequence[DataVolume]: ...
+    async def create(self, name: str, labels: Mapping[str, str], content: bytes) -> None:
+        """ConflictError if the name is taken. An incomplete volume is replaced."""
+
+    async def read(self, name: str) -> bytes:
+        """The content. NotFoundError if the volume is missing."""
+
+    async def file(self, name: str, uid: int, gid: int, mode: int) -> str:
+        """The host path of a copy of the content with this owner and mode. NotFoundError if the volume is missing."""
+
+    async def remove(self, name: str) -> None:
+        """Succeeds if the volume is missing. ConflictError while a container uses it."""
+
+
 class Engine(Protocol):
     """One Docker Engine, or a Swarm through one of its managers. Bodies are those of the Engine API."""
 
     @property
     def endpoint(self) -> str: ...
 
+    @property
+    def data_volumes(self) -> DataVolumes: ...
+
     async def info(self) -> EngineInfo: ...
+    async def started_s(self) -> float:
+        """The time of the engine's last start without running containers, on its own clock; 0 if unknown."""
+
     def events(self, filters: Mapping[str, Sequence[str]]) -> AsyncIterator[EngineEvent]:
         """Events from now on. The first event is synthetic (type `skep`, action `subscribed`): list after it.
         Ends by raising UnavailableError when the stream breaks."""
@@ -186,6 +210,9 @@ class Engine(Protocol):
         """All networks, with the addresses in use."""
 
     async def create_network(self, body: JsonObject) -> str: ...
+    async def connect_network(self, network: str, container: str, endpoint: JsonObject) -> None:
+        """Connect a container that has not started yet. A missing network may be reported only by the start."""
+
     async def remove_network(self, network: str) -> None:
         """Succeeds if the network is missing. ConflictError while containers or services use it."""
 

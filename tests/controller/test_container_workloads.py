@@ -9,7 +9,7 @@ from skep.controller.image_digests import image_held
 from skep.model.engine import Image
 from skep.model.errors import UnavailableError
 from skep.model.plan import NoteKind
-from skep.model.spec import FileRef, Port, Restart, WorkloadSpec
+from skep.model.spec import FileRef, Mount, Port, Restart, WorkloadSpec
 from skep.model.state import Desired, Ledger, Observed, Record, Revision
 from skep.planner.conditions import is_converged
 from skep.planner.planner import plan
@@ -76,7 +76,7 @@ def test_constraints_choose_the_engines() -> None:
         ({"constraints": ("node.hostname==delta",)}, "Constraints: no engine of cluster lab fulfils node.hostname=="),
         ({"constraints": ("node.role==worker",)}, "Constraints: node.role==worker: only a Swarm gives its nodes"),
         ({"secrets": (FileRef("key"),)}, "Secrets: only Swarm mode keeps secrets"),
-        ({"networks": ("a", "b")}, "Networks: Docker before 25 (API 1.44) takes one network for a container"),
+        ({"mounts": (Mount("volume", "/d", "data", subpath="a"),)}, "Mounts.Subpath: needs Docker 26"),
     ],
 )
 def test_what_can_not_be_is_a_hold_that_a_dry_run_shows_too(change: dict[str, object], hold: str) -> None:
@@ -94,7 +94,7 @@ def test_what_can_not_be_is_a_hold_that_a_dry_run_shows_too(change: dict[str, ob
         ({"constraints": ("node.hostname==delta",)}, NoteKind.HELD),
         ({"constraints": ("node.role==worker",)}, NoteKind.ROLL_REFUSED),
         ({"secrets": (FileRef("key"),)}, NoteKind.ROLL_REFUSED),
-        ({"networks": ("a", "b")}, NoteKind.HELD),
+        ({"mounts": (Mount("volume", "/d", "data", subpath="a"),)}, NoteKind.HELD),
     ],
 )
 def test_a_global_workload_that_can_not_be_is_not_done_with_none(change: dict[str, object], kind: NoteKind) -> None:

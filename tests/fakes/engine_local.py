@@ -8,7 +8,8 @@ from itertools import count
 
 from skep.model.engine import Container, ContainerOrigin, Image, Network, Volume
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
-from skep.model.json import JsonObject
+from skep.model.json import JsonObject, object_at
+from tests.fakes.data_volumes import FakeDataVolumes
 from tests.fakes.engine_calls import Calls, carries
 from tests.fakes.host import FakeContainer, Host, Ports
 from tests.fakes.tasks import holds
@@ -22,6 +23,13 @@ FIRST_PORT = 49153
 
 class LocalCalls(Calls):
     """Calls that every engine answers."""
+
+    @property
+    def data_volumes(self) -> FakeDataVolumes:
+        return FakeDataVolumes(self._net, self._endpoint)
+
+    async def started_s(self) -> float:
+        return (await self._reach()).started_s
 
     async def containers(self, labels: Mapping[str, str]) -> Sequence[Container]:
         host = await self._reach()
@@ -57,6 +65,8 @@ class LocalCalls(Calls):
             raise NotFoundError(f"No such image: {image}")
         if any(container.shown.name == name for container in host.containers.values()):
             raise ConflictError(f'Conflict. The container name "/{name}" is already in use')
+        if len(object_at(body, "NetworkingConfig", "EndpointsConfig")) > 1:
+            raise RejectedError("Container cannot be connected to network endpoints")
         id = self._kernel.identity(64)
         shown = Container(
             id,
@@ -66,6 +76,7 @@ class LocalCalls(Calls):
             _strings(body.get("Labels")),
             self._kernel.clock.wall_s(),
             "Created",
+            networks={_network_of(body): ""},
             image_id=_image_id(host, image),
         )
         host.containers[id] = FakeContainer(shown, body)
@@ -80,9 +91,9 @@ class LocalCalls(Calls):
         found = _found(host, container)
         if found.shown.state == "running":
             return
-        network = _network_of(found.body)
-        if network not in BUILT_IN and network not in {name for n in host.networks.values() for name in (n.id, n.name)}:
-            raise RejectedError(f"network {network} not found")
+        known = BUILT_IN | {name for n in host.networks.values() for name in (n.id, n.name)}
+        if missing := {_network_of(found.body), *found.connected} - known:
+            raise RejectedError(f"network {min(missing)} not found")
         found.run(_bound(host, found.body))
         self._tell(host, found, "start")
         host.started(found)
@@ -146,6 +157,14 @@ class LocalCalls(Calls):
         host.networks[id] = Network(id, name, _strings(body.get("Labels")), str(body.get("Driver", "bridge")), subnets)
         host.emit("network", "create", id, name=name)
         return id
+
+    async def connect_network(self, network: str, container: str, endpoint: JsonObject) -> None:
+        def connect(host: Host) -> None:
+            found = _found(host, container)
+            found.connected[network] = endpoint
+            found.shown = replace(found.shown, networks={**found.shown.networks, network: ""})
+
+        await self._act("connect network", connect)
 
     async def remove_network(self, network: str) -> None:
         await self._act("remove network", lambda host: self._remove_network(host, network))
@@ -224,7 +243,7 @@ def _found(host: Host, container: str) -> FakeContainer:
 def _addresses(host: Host, network: str) -> tuple[str, ...]:
     """Addresses by order of creation; only running containers have one."""
     running = [container for container in host.containers.values() if container.shown.state == "running"]
-    on = [container for container in running if network == _network_of(container.body)]
+    on = [container for container in running if network in (_network_of(container.body), *container.connected)]
     return tuple(f"172.30.0.{number}" for number, _ in enumerate(on, start=2))
 
 

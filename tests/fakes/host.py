@@ -23,6 +23,7 @@ Ports = tuple[tuple[int, int, str], ...]
 class FakeContainer:
     shown: Container
     body: JsonObject
+    connected: dict[str, JsonObject] = field(default_factory=dict)
 
     def run(self, ports: Ports = ()) -> None:
         health = "starting" if self.checked else ""
@@ -70,6 +71,8 @@ class Host:
     made_for: dict[str, tuple[str, ...]] = field(default_factory=dict)
     containers: dict[str, FakeContainer] = field(default_factory=dict)
     volumes: dict[str, Volume] = field(default_factory=dict)
+    contents: dict[str, bytes] = field(default_factory=dict)
+    started_s: float = 0.0
     networks: dict[str, Network] = field(default_factory=dict)
     swarm: "SimSwarm | None" = None
     node_id: str = ""
@@ -101,7 +104,7 @@ class Host:
     def boot(self) -> None:
         if self.running:
             return
-        self.running = True
+        self.running, self.started_s = True, self.kernel.clock.wall_s()
         self.sick = False
         self.labels = dict(self.written_labels)
         self._contact(restarted=True)

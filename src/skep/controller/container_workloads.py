@@ -69,7 +69,7 @@ class ContainerBackend:
         workload = self._workload(document, spec, image, sight, record.platforms)
         followed = self._settled(asked, record, workload, sight)
         settled = container_spec.render(followed, settled_image(record), self._controller) if followed else {}
-        workload = replace(workload, settled=settled, entries=record.ledger.entries)
+        workload = replace(workload, settled=settled, entries=record.ledger.entries, completed=record.ledger.completed)
         # Hash the original image reference, so that replacements get the same fingerprint as existing containers.
         as_made = self._fingerprint(followed, record.settled_image) if followed else ""
         refusal = refusal or container_spec.refusal(spec, sight.engines) or _nowhere(workload, sight)
@@ -130,7 +130,7 @@ class ContainerBackend:
         if not isinstance(spec, WorkloadSpec) or record.settled_image_spec != spec.image:
             return None
         places = {e.source for e in sight.engines if container_spec.fits(spec, e)}
-        crowded = container_spec.takes_one_each(spec) and not container_spec.takes_one_each(workload.spec)
+        crowded = (container_spec.per_engine_max(spec) or inf) < (container_spec.per_engine_max(workload.spec) or inf)
         if crowded or not places.issuperset(workload.sources) or container_spec.refusal(spec, sight.engines):
             return None
         image = settled_image(record)
@@ -143,14 +143,14 @@ class ContainerBackend:
         self, document: SpecDocument, workload: ContainerWorkload, settled: str, sight: ClusterSnapshot
     ) -> Desired:
         """Build the desired state. `settled` is the settled template's fingerprint, or "" if that is not used."""
-        spec, one_each = workload.spec, container_spec.takes_one_each(workload.spec)
+        spec, per_engine = workload.spec, container_spec.per_engine_max(workload.spec)
         spec = service_spec.rolling_back(spec) if is_automatic(document) else spec
         lost = {e.source for e in sight.engines if e.lost}
         there = [s for s in workload.sources if s not in lost]
         # A global workload wants at least one replica, since 0 of 0 would count as ready.
         wanted = max(1, len(there)) if spec.mode == "global" else spec.count
         size = 0 if document.removed else wanted
-        surge, unavailable = container_spec.rollout_limits(size, len(there), one_each, service_spec.updating_of(spec))
+        surge, unavailable = container_spec.rollout_limits(size, len(there), per_engine, service_spec.updating_of(spec))
         # Hash the refusal too, so that no existing container matches an unsupported spec.
         refused = container_spec.refusal(spec, sight.engines)
         fingerprint = self._fingerprint(spec, str(workload.rendered["Image"]), refused)
@@ -169,7 +169,8 @@ class ContainerBackend:
                 parallel=min(PARALLEL_MAX, QUEUED * self._call_limit * max(1, len(there))),
                 # Docker has counted a health check's retries already (W37).
                 unhealthy_after_s=0.0,
-                restarts_max=max(1, spec.restart.attempts_max) if spec.restart.once else spec.restart.attempts_max,
+                restarts_max=_exits_max(spec),
+                restart_delay_s=spec.restart.delay_s or 0.0,
                 # Exits before MinReady count as consecutive.
                 restart_window_s=inf
                 if spec.restart.once
@@ -181,10 +182,11 @@ class ContainerBackend:
             ),
             numbered=True,
             once=spec.restart.once,
+            may_complete=spec.restart.may_complete,
             lasting_s=0.0 if spec.restart.once else lasting_s(spec.updating.min_ready_s),
             sources=workload.sources,
             # A classic Swarm is one source, and its manager finds a node with a free port.
-            per_source_max=int(one_each and sight.kind is not ClusterKind.CLASSIC),
+            per_source_max=0 if sight.kind is ClusterKind.CLASSIC else per_engine,
         )
 
     def _fingerprint(self, spec: WorkloadSpec, image: str, refused: str = "") -> str:
@@ -245,6 +247,14 @@ class ContainerBackend:
 
         await asyncio.gather(*map(one, sources))
         return {source: answers[source] for source in sources if source in answers}, errors[-1]
+
+
+def _exits_max(spec: WorkloadSpec) -> int:
+    """The failures after which a replica stays down; 0 is no limit. A stack's `max_attempts` omits the first run."""
+    attempts = spec.restart.attempts_max
+    if spec.restart.policy in ("none", "never"):
+        return max(1, attempts)
+    return attempts + 1 if attempts and spec.stack else attempts
 
 
 def _least_ready_s(document: SpecDocument, spec: WorkloadSpec) -> float | None:

@@ -21,15 +21,18 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
-from skep.model.json import Json
-from skep.model.plan import ActionKind
+from skep.model.json import Json, JsonObject, object_at
+from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Observed, Phase
-from skep.planner import container_spec, service_spec
+from skep.planner import container_spec, data_mounts, service_spec
 from skep.planner.container_spec import image_asked_for, matches_body
 from skep.ports import Advance, Engine, InspectsContainers, can
 
 log = structlog.get_logger()
+
+_UNHEALTHY = ".unhealthy"
+"""Ends the name of a container that skep stopped for bad health. Its exit code 0 does not mean success."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +45,7 @@ class ContainerWorkload:
     sources: the eligible engines.
     settled: like `rendered`, for the last template that all replicas followed.
     entries: the actions in flight when the reconcile began.
+    completed: the slots that had completed by then.
     """
 
     spec: WorkloadSpec
@@ -54,6 +58,7 @@ class ContainerWorkload:
     sources: tuple[str, ...]
     settled: dict[str, Json] = field(default_factory=dict)
     entries: tuple[Entry, ...] = ()
+    completed: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +134,8 @@ class ContainerActuator:
         workload = self._workload
         ours = [*own, *orphans, *(one for one in left_over if workload.adopt and one[1].uid != workload.uid)]
         members = [self._member(f, marks) for f, marks in ours]
+        if workload.spec.restart.policy == "on-failure":
+            members = await self._with_checked_completions(members)
         choice = Choice()
         if self._workload.adopt and not desired.removed:
             place = place_of(desired, members, self._workload.entries, adopted)
@@ -141,6 +148,32 @@ class ContainerActuator:
         self._vanished = self._gone(listing, adopted)
         left = [f for f in unowned if f.container.id not in choice.slots]
         return self._observed(listing, members, choice.unsure, left_alone(desired.key.name, left, choice.refused))
+
+    async def _with_checked_completions(self, members: Sequence[Member]) -> list[Member]:
+        """Do not count an engine's shutdown as a completion: most servers exit with code 0 when they are stopped."""
+        by_age = sorted(members, key=lambda m: (m.life is not Life.DEAD, m.created_s, m.completed))
+        newest = {member.slot: member for member in by_age}
+        new = {m for m in members if m.completed and m.slot not in self._workload.completed}
+        starts = {source: await self._started_s(source) for source in {m.source for m in new if newest[m.slot] is m}}
+
+        def checked(member: Member) -> Member:
+            if newest[member.slot] is not member:
+                return replace(member, completed=0)
+            if (started_s := starts[member.source]) is None:
+                return replace(member, completed=0, life=Life.UNKNOWN)
+            return replace(member, completed=int(member.created_s >= int(started_s)))
+
+        return [checked(member) if member in new else member for member in members]
+
+    async def _started_s(self, source: str) -> float | None:
+        """Return the engine's start time, or None if it is unreachable."""
+        if self._workload.kind is ClusterKind.CLASSIC:
+            return 0.0
+        try:
+            return None if source in self.silences() else await self._engine(source).started_s()
+        except SkepError as error:
+            self._book.doubt(self._workload.cluster, source, str(error))
+            return None
 
     async def _orphans(
         self, desired: Desired, others: Sequence[tuple[Found, _Identity]]
@@ -197,6 +230,10 @@ class ContainerActuator:
         rendered = container_spec.render(workload.spec, name, labels[service_spec.CONTROLLER_LABEL], written)
         if written > service_spec.FIRST_FORMAT:
             rendered = await self._placed(engine, rendered, labels.get(container_spec.SLOT_LABEL, ""))
+        try:
+            rendered = await _with_data_files(engine, rendered)
+        except RejectedError:
+            return ""
         return desired.fingerprint if matches_body(rendered, made.container, made.image) else ""
 
     def _adopter(self) -> Adopter:
@@ -244,6 +281,7 @@ class ContainerActuator:
         life = container_spec.life_of(container)
         if found.stale and life is not Life.DEAD:
             life = Life.UNKNOWN
+        succeeded = life is Life.DEAD and container.exit_code == 0 and not container.name.endswith(_UNHEALTHY)
         return Member(
             id=container.id,
             slot=marks.slot,
@@ -256,7 +294,7 @@ class ContainerActuator:
             drift=("owner",) if marks.foreign else (),
             running=int(life is Life.RUNNING),
             foreign=marks.foreign,
-            completed=int(workload.spec.restart.once and life is Life.DEAD and container.exit_code == 0),
+            completed=int(workload.spec.restart.may_complete and succeeded),
             detail=container_spec.detail_of(container),
         )
 
@@ -276,7 +314,7 @@ class ContainerActuator:
         await advance(Phase.CREATED)
         # Never start a container twice, even if it has exited (W27).
         if container.state == "created":
-            await self._begin(engine, entry.source, container.id)
+            await self._begin(engine, entry.source, container.id, self._template(desired, entry)[0])
         if self._vanished:
             await self._adoptions.release(desired.key, self._vanished)
 
@@ -301,6 +339,7 @@ class ContainerActuator:
     async def _created(self, engine: Engine, desired: Desired, entry: Entry) -> Container:
         """Create the container, or return it if the engine has already created it."""
         body = await self._placed(engine, self._body(desired, entry), entry.slot or "")
+        body, _ = container_spec.split_networks(await _with_data_files(engine, body))
         try:
             id = await self._with_image(engine, self._name(entry), body)
         except (ConflictError, UnavailableError) as error:
@@ -321,11 +360,14 @@ class ContainerActuator:
 
     def _body(self, desired: Desired, entry: Entry) -> dict[str, Json]:
         """Build the create request from the template that the entry was planned with."""
-        workload = self._workload
-        rendered, fingerprint = workload.rendered, desired.fingerprint
-        if desired.settled and entry.fingerprint == desired.settled:
-            rendered, fingerprint = workload.settled, desired.settled
-        return container_spec.labelled(rendered, workload.uid, entry.slot or "", entry.request, fingerprint)
+        rendered, fingerprint = self._template(desired, entry)
+        return container_spec.labelled(rendered, self._workload.uid, entry.slot or "", entry.request, fingerprint)
+
+    def _template(self, desired: Desired, planned: Entry | Member) -> tuple[JsonObject, str]:
+        """Return the rendered template of a new container, and its fingerprint."""
+        if desired.settled and planned.fingerprint == desired.settled:
+            return self._workload.settled, desired.settled
+        return self._workload.rendered, desired.fingerprint
 
     async def _placed(self, engine: Engine, body: dict[str, Json], slot: str) -> dict[str, Json]:
         """Fill in the placeholders. On a classic Swarm, the node is not known yet."""
@@ -346,9 +388,10 @@ class ContainerActuator:
         await engine.fetch_image(image)
         return await engine.create_container(name, body)
 
-    async def _begin(self, engine: Engine, source: str, container: str) -> None:
+    async def _begin(self, engine: Engine, source: str, container: str, template: JsonObject) -> None:
         """Start a new container, and remove it if the start is rejected (F3)."""
         try:
+            await _connect(engine, container, template)
             await self._start(engine, source, container)
         except (RejectedError, NotFoundError, ConflictError) as error:
             await engine.remove_container(container)
@@ -370,10 +413,17 @@ class ContainerActuator:
         self._listings.started(source, container)
 
     async def start(self, desired: Desired, member: Member) -> None:
-        await self._start(self._engine(member.source), member.source, member.id)
+        engine = self._engine(member.source)
+        await _connect(engine, member.id, self._template(desired, member)[0])
+        await self._start(engine, member.source, member.id)
 
     async def stop(self, desired: Desired, member: Member) -> None:
-        await self._engine(member.source).stop_container(member.id, None)
+        engine = self._engine(member.source)
+        if desired.may_complete and can(engine, InspectsContainers):
+            found = await engine.container(member.id)
+            if found is not None and not found.name.endswith(_UNHEALTHY):
+                await engine.rename_container(member.id, found.name + _UNHEALTHY)
+        await engine.stop_container(member.id, None)
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         raise BugError("a container is never changed in place")
@@ -400,6 +450,8 @@ class ContainerActuator:
         source = member.source or entry.source
         engine = self._engine(source)
         if entry.kind is ActionKind.DRAIN and entry.phase is not Phase.DESTROYED:
+            if self._workload.spec.stack and entry.reason is Reason.OUTDATED and not desired.removed:
+                await _ensure_image(engine, str(self._workload.rendered["Image"]))
             await advance(Phase.DRAIN)
             await engine.stop_container(member.id, None)
         await advance(Phase.DESTROYED)
@@ -415,6 +467,29 @@ class ContainerActuator:
         if not source:
             raise NotReadyError(f"the container's engine in cluster {self._workload.cluster} is not known yet")
         return self._book.engine(self._workload.cluster, source)
+
+
+async def _ensure_image(engine: Engine, image: str) -> None:
+    """Pull before an outdated container stops, as Swarm does. A slow or failed pull then causes no outage."""
+    if await engine.image(image) is None:
+        await engine.fetch_image(image)
+
+
+async def _with_data_files(engine: Engine, body: dict[str, Json]) -> dict[str, Json]:
+    """Provide the files of the body's configs and secrets, and fill in their paths."""
+    paths = {}
+    for reference, file in data_mounts.references(body).items():
+        try:
+            paths[reference] = await engine.data_volumes.file(file.volume, file.uid, file.gid, file.mode)
+        except NotFoundError as error:
+            raise RejectedError(f"the content of volume {file.volume} is missing. Deploy the stack again") from error
+    return data_mounts.resolved(body, paths) if paths else body
+
+
+async def _connect(engine: Engine, container: str, template: JsonObject) -> None:
+    """Connect a new container to its further networks."""
+    for network, endpoint in container_spec.split_networks(template)[1].items():
+        await engine.connect_network(network, container, object_at(endpoint))
 
 
 def _marks_of(container: Container, adopted: Mapping[str, Adopted]) -> _Identity:

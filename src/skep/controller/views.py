@@ -113,7 +113,7 @@ def _counting_containers(view: KeyView, seen: LastReconcile) -> KeyView:
         view,
         desired=desired.size + len(desired.done),
         current=len({m.slot for m in members if m.life is Life.RUNNING}),
-        ready=len(desired.done) if desired.once else len({m.slot for m in members if m.healthy}),
+        ready=len(desired.done | {m.slot for m in members if m.healthy and not desired.once}),
         completed=len(desired.done),
         outdated=sum(not follows_newest(desired, m) for m in active),
         members=(),

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
+from functools import cached_property
 from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote
@@ -64,6 +65,7 @@ from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepE
 from skep.model.exec import ExecRequest
 from skep.model.json import Json, JsonObject
 from skep.model.state import Role
+from skep.ports import DataVolumes
 
 # --- Images
 
@@ -416,6 +418,10 @@ class _Created(Struct):
     Id: str
 
 
+class _NetworkAge(Struct):
+    Created: str = ""
+
+
 class _ImageConfig(Struct):
     Config: dict[str, Any] | None = None
 
@@ -433,8 +439,21 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
     def endpoint(self) -> str:
         return self._http.endpoint
 
+    @cached_property
+    def data_volumes(self) -> DataVolumes:
+        from skep.docker.data_volumes import DockerDataVolumes  # noqa: PLC0415 - only stacks need it
+
+        return DockerDataVolumes(self, self._http)
+
     async def close(self) -> None:
         await self._http.close()
+
+    async def started_s(self) -> float:
+        """The API has no uptime, but an engine recreates its default network when it starts."""
+        try:
+            return decode.unix_s((await self._http.read("read network bridge", "networks/bridge", _NetworkAge)).Created)
+        except NotFoundError:
+            return 0.0
 
     async def info(self) -> EngineInfo:
         answer = await self._http.read("read the engine info", "info", decode.InfoAnswer)
@@ -577,6 +596,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
     async def create_network(self, body: JsonObject) -> str:
         what = f"create network {body.get('Name', '')}"
         return (await self._http.create(what, "networks/create", _Created, body={"CheckDuplicate": True, **body})).Id
+
+    async def connect_network(self, network: str, container: str, endpoint: JsonObject) -> None:
+        what, path = f"connect container {container} to network {network}", f"networks/{quote(network)}/connect"
+        await self._http.act(what, "POST", path, body={"Container": container, "EndpointConfig": endpoint})
 
     async def remove_network(self, network: str) -> None:
         await self._http.remove(f"remove network {network}", f"networks/{quote(network)}", meaning=decode.in_use_kind)

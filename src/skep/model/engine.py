@@ -217,6 +217,16 @@ class Volume:
 
 
 @dataclass(frozen=True, slots=True)
+class DataVolume:
+    """A volume that holds a config or secret. `users` are container names. It is not `complete` until it is written."""
+
+    name: str
+    labels: Mapping[str, str]
+    users: tuple[str, ...] = ()
+    complete: bool = True
+
+
+@dataclass(frozen=True, slots=True)
 class Network:
     """`subnets` in CIDR notation; `addresses` are those of the containers on it now, without prefix length."""
 

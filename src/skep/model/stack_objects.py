@@ -26,6 +26,7 @@ class ClusterObject:
     labels: Mapping[str, str]
     spec: JsonObject = field(default_factory=dict, repr=False)
     version: int = 0
+    fixed_labels: bool = False
 
     @property
     def ref(self) -> ObjectRef:

@@ -145,6 +145,7 @@ class Limits:
     start_attempts: a stopped member, unless a manager, is replaced after this many failed starts.
     restarts_max: after this many exits, a slot stays empty until the spec changes; 0 is no limit (W38).
     restart_window_s: healthy time that resets the exit count (W30).
+    restart_delay_s: least time between an exit and the replacement.
     min_ready_s: healthy time until a numbered member is available. None: 0, or `PROVEN_S` in a rollout (W44).
     progress_s: a rollout is overdue after this long without progress; 0 is never (W46).
     failure_action: applies if a rollout is overdue or exceeds `failure_ratio_max`; empty to continue (W47).
@@ -160,6 +161,7 @@ class Limits:
     progress_s: float = 0.0
     failure_action: Literal["", "pause", "rollback"] = ""
     failure_ratio_max: float = 0.0
+    restart_delay_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,6 +183,7 @@ class Desired:
     sources: the engines eligible for numbered members, in a fixed order.
     per_source_max: most members on one source, as for a published port; 0 is no limit.
     once: a job. `done` are its completed slots, which `size` excludes. For a service, tasks are counted.
+    may_complete: numbered members can complete their slots, even if the object is not a job.
     paused: who paused rollouts and why. The other fields then describe the template from before the pause, and members
         of other templates stay (W49).
     withheld: a newer template waits for the pause to end.
@@ -214,6 +217,7 @@ class Desired:
     sources: tuple[str, ...] = ()
     per_source_max: int = 0
     once: bool = False
+    may_complete: bool = False
     done: frozenset[str] = frozenset()
     paused: str = ""
     withheld: bool = False

@@ -10,6 +10,7 @@ from skep.model.placeholders import OF_NODES, filled, go_template_fields
 from skep.model.spec import Device, Gpus, Logging, Mount, Pairs, Port, Resources, Rolling, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Health, Life
+from skep.planner import data_mounts
 from skep.planner.constraints import ENGINE_LABEL, constraint_parts, is_met
 from skep.planner.docker_limits import version_refusal
 from skep.planner.service_spec import (
@@ -133,7 +134,8 @@ def _host_config(spec: WorkloadSpec) -> dict[str, Json]:
     bindings: dict[str, Json] = {_target(p): _bindings(spec.ports, _target(p)) for p in spec.ports}
     optional: dict[str, Json] = {
         "PortBindings": bindings,
-        "Mounts": [_mount(replace(m, labels=m.labels + _stack_labels(spec))) for m in spec.mounts],
+        "Mounts": [_mount(replace(m, labels=m.labels + _stack_labels(spec))) for m in spec.mounts]
+        + data_mounts.render(spec),
         "NetworkMode": spec.networks[0] if spec.networks else "",
         **_resources(spec.resources),
         **host_rights(spec),
@@ -196,15 +198,24 @@ def _resources(resources: Resources) -> dict[str, Json]:
 
 def _networking(spec: WorkloadSpec) -> JsonObject:
     """On user-defined networks, containers find each other by the workload's name, as in Swarm mode."""
+    tasks = (f"tasks.{spec.name}", f"tasks.{spec.stack.service}") if spec.stack else ()
     ends: dict[str, Json] = {
         one.name: if_set(
-            Aliases=None if one.name in BUILTIN_NETWORKS else list(dict.fromkeys((spec.name, *one.aliases))),
+            Aliases=None if one.name in BUILTIN_NETWORKS else list(dict.fromkeys((spec.name, *one.aliases, *tasks))),
             DriverOpts=dict(one.options),
         )
         for one in attachments_of(spec)
         if one.options or one.name not in BUILTIN_NETWORKS
     }
     return {"EndpointsConfig": ends} if ends else {}
+
+
+def split_networks(body: JsonObject) -> tuple[dict[str, Json], JsonObject]:
+    """The body with its first network only, and the other endpoints. Docker before 25 needs a call for each."""
+    first, ends = value_at(body, "HostConfig", "NetworkMode"), object_at(body, "NetworkingConfig", "EndpointsConfig")
+    others = {name: endpoint for name, endpoint in ends.items() if name != first}
+    kept = {name: endpoint for name, endpoint in ends.items() if name == first}
+    return {**body, "NetworkingConfig": {"EndpointsConfig": kept}} if others else dict(body), others
 
 
 # --- Privileges, devices and GPUs
@@ -249,9 +260,20 @@ def takes_one_each(spec: WorkloadSpec) -> bool:
     return spec.mode == "global" or any(p.published for p in spec.ports)
 
 
+def per_engine_max(spec: WorkloadSpec) -> int:
+    """The most replicas on one engine; 0 is no limit."""
+    return 1 if takes_one_each(spec) else spec.max_per_node
+
+
+def constraints_of(spec: WorkloadSpec) -> tuple[str, ...]:
+    """The constraints that apply. A stack has a single engine, which stands in for nodes of any role and label."""
+    ignored = ("node.role", "node.labels.") if spec.stack else ()
+    return tuple(c for c in spec.constraints if not constraint_parts(c)[0].lower().startswith(ignored))
+
+
 def fits(spec: WorkloadSpec, engine: EngineState) -> bool:
     """Whether the engine meets the constraints. An engine that has never responded fits only if there are none."""
-    keys = {constraint: constraint_parts(constraint)[0] for constraint in spec.constraints}
+    keys = {constraint: constraint_parts(constraint)[0] for constraint in constraints_of(spec)}
     return not keys or (engine.heard and all(is_met(c, _fact(key, engine)) for c, key in keys.items()))
 
 
@@ -278,21 +300,26 @@ def _is_engine_label(key: str) -> bool:
     return key.lower().startswith(ENGINE_LABEL)
 
 
-def rollout_limits(size: int, engines: int, one_each: bool, updating: Rolling) -> tuple[int, int]:
+def rollout_limits(size: int, engines: int, per_engine: int, updating: Rolling) -> tuple[int, int]:
     """A rollout's surge and unavailable limits, never both 0 (W41).
 
-    `engines` counts the eligible engines. With `one_each`, the surge is limited to the free ones.
+    `engines` counts the eligible engines. If each holds at most `per_engine` replicas, the surge must fit too.
     """
     surge, unavailable = surge_of(updating, size), unavailable_of(updating, size)
-    if one_each:
-        surge = min(surge, max(0, engines - size))
+    if per_engine:
+        surge = min(surge, max(0, engines * per_engine - size))
     return (surge, unavailable) if surge else (0, max(1, unavailable))
 
 
 def refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
+    """All `refusals` as one message."""
+    return "; ".join(refusals(spec, engines))
+
+
+def refusals(spec: WorkloadSpec, engines: Sequence[EngineState]) -> list[str]:
     """One sentence for each field that these engines do not support."""
     too_old = (version_refusal(spec, e.source, e.api_version) for e in engines if e.heard and fits(spec, e))
-    return "; ".join(filter(None, (*_permanent_refusals(spec, engines), _network_refusal(spec, engines), *too_old)))
+    return list(filter(None, (*_permanent_refusals(spec, engines), _network_refusal(spec, engines), *too_old)))
 
 
 def is_refused_for_good(spec: WorkloadSpec, engines: Sequence[EngineState]) -> bool:
@@ -302,7 +329,7 @@ def is_refused_for_good(spec: WorkloadSpec, engines: Sequence[EngineState]) -> b
 
 def _permanent_refusals(spec: WorkloadSpec, engines: Sequence[EngineState]) -> tuple[str, ...]:
     return (
-        *_always_refused(spec),
+        *((stack_refusal(engines),) if spec.stack else _data_refused(spec)),
         *_classic_refused(spec, engines),
         _constraint_refusal(spec),
         *_swarm_only(spec, engines),
@@ -324,7 +351,15 @@ def _swarm_only(spec: WorkloadSpec, engines: Sequence[EngineState]) -> Iterator[
     return (f"{reason}; leave it out, or run the workload on a Swarm" for reason, is_used in used.items() if is_used)
 
 
-def _always_refused(spec: WorkloadSpec) -> tuple[str, ...]:
+def stack_refusal(engines: Sequence[EngineState]) -> str:
+    """The reason why no stack can run on these engines; empty if stacks can."""
+    advice = "Deploy to a Swarm, or to a cluster of one Engine"
+    if any(e.kind is ClusterKind.CLASSIC for e in engines):
+        return f"a stack cannot run on a classic Swarm. {advice}"
+    return f"a stack's networks cannot span {len(engines)} plain Engines. {advice}" if len(engines) > 1 else ""
+
+
+def _data_refused(spec: WorkloadSpec) -> tuple[str, ...]:
     kept = "only Swarm mode keeps {}; mount a file of the host instead, or run it on a Swarm"
     secrets = f"Secrets: {kept.format('secrets')}" if spec.secrets else ""
     return (secrets, f"Configs: {kept.format('configs')}" if spec.configs else "")
@@ -343,11 +378,16 @@ def _classic_refused(spec: WorkloadSpec, engines: Iterable[EngineState]) -> tupl
     )
     twice = f"Labels.{RESCHEDULE_LABEL}: skep already replaces lost containers; remove this label"
     is_twice = any(name == RESCHEDULE_LABEL for name, _ in spec.labels)
-    return (everywhere if spec.mode == "global" else "", twice if is_twice else "")
+    limited = "MaxPerNode: a classic Swarm manager chooses the node of each container; leave it out"
+    return (
+        everywhere if spec.mode == "global" else "",
+        twice if is_twice else "",
+        limited if spec.max_per_node else "",
+    )
 
 
 def _constraint_refusal(spec: WorkloadSpec) -> str:
-    keys = {c: constraint_parts(c)[0] for c in spec.constraints}
+    keys = {c: constraint_parts(c)[0] for c in constraints_of(spec)}
     unknown = [c for c, key in keys.items() if not _is_engine_label(key) and not _is_known(key)]
     if not unknown:
         return ""
@@ -362,7 +402,8 @@ def _is_known(key: str) -> bool:
 
 
 def _network_refusal(spec: WorkloadSpec, engines: Sequence[EngineState]) -> str:
-    old = [e for e in engines if e.heard and fits(spec, e) and _api(e) < SEVERAL_NETWORKS_API]
+    """On a plain Engine, further networks are connected after the creation."""
+    old = [e for e in engines if e.kind is ClusterKind.CLASSIC and fits(spec, e) and _api(e) < SEVERAL_NETWORKS_API]
     if len(spec.networks) < 2 or not old:
         return ""
     names = ", ".join(f"{e.source} ({e.api_version})" for e in old)

@@ -408,7 +408,7 @@ def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> 
     Completions belong to one template. They are stored because the container may be removed or its engine lost. A hold
     keeps them: a temporary refusal changes the fingerprint, though not the template.
     """
-    if not desired.once:
+    if not (desired.once or desired.may_complete):
         return replace(ledger, completed=(), completed_of="")
     if desired.hold and ledger.completed_of not in ("", desired.fingerprint):
         return ledger
@@ -419,6 +419,8 @@ def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> 
         if m.completed and m.slot and m.id not in leaving and is_current(desired, m) and number_of(m.slot)
     }
     known = set(ledger.completed) if ledger.completed_of == desired.fingerprint else set()
+    if not desired.once:  # a container that was started by hand is supervised again
+        known -= {m.slot for m in observed.members if m.life is Life.RUNNING and is_current(desired, m)}
     slots = sorted(known | {slot for slot in ended if slot}, key=int)
     return replace(ledger, completed=tuple(slots), completed_of=desired.fingerprint)
 
@@ -428,7 +430,7 @@ def remaining(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
 
     A slot with a live container is not done: the list may be stale, and a second run after a lost engine may finish.
     """
-    if not desired.once or desired.removed or ledger.completed_of != desired.fingerprint:
+    if not (desired.once or desired.may_complete) or desired.removed or ledger.completed_of != desired.fingerprint:
         return desired
     occupied = {m.slot for m in observed.members if m.life not in ENDED and is_current(desired, m)}
     done = frozenset([slot for slot in ledger.completed if slot not in occupied][: desired.size])

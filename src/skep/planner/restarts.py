@@ -106,6 +106,7 @@ def count_exits(
             # The new template does not inherit the settled template's count.
             row = None if known is not None and known.settled and not is_old else known
             failure = ended(row, slot, member, member.detail, now_s, unit)
+            failure = replace(failure, retry_s=max(failure.retry_s, now_s + desired.limits.restart_delay_s))
             counts[slot, ActionKind.START] = replace(failure, settled=is_old)
     over = _well(desired, active) | desired.done | _forgotten(desired, observed, ledger, counts)
     kept = {key: f for key, f in counts.items() if not (is_exit_count(f) and f.subject in over)}

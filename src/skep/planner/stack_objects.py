@@ -168,6 +168,8 @@ def data_change(kind: DataKind, data: StackData, inventory: Inventory, in_use: C
     if not inventory.owns(found):
         return replace(view, note="exists outside this stack with the same content")
     fields = tuple(_differences(_prefixed("Labels", found.labels), _prefixed("Labels", labels_of(data))))
+    if fields and found.fixed_labels:
+        return replace(view, change="differs", fields=fields, note="the labels change when the content next changes")
     return replace(view, change="configured", fields=fields) if fields else view
 
 

@@ -6,8 +6,12 @@ from typing import get_args
 
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.engines import StaticClusters
+from skep.controller.stacks.engine_objects import EngineObjects
+from skep.model.engine import ClusterKind
+from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
+from skep.planner.container_spec import stack_refusal
 from skep.planner.stack_objects import references
 from skep.ports import Engine, ObjectDriver
 
@@ -20,7 +24,13 @@ class ObjectDrivers:
 
     async def of(self, cluster: str, stack: str) -> ObjectDriver:
         """Raises NotReadyError if the cluster is unreachable or not formed yet."""
-        return SwarmObjects(await self._clusters.manager(cluster))
+        sight = await self._static.sight(cluster) if self._static.has(cluster) else None
+        if sight is None or sight.kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
+            return SwarmObjects(await self._clusters.manager(cluster))
+        engine = sight.engines[0]
+        if (refusal := stack_refusal(sight.engines)) or not engine.answers:
+            raise NotReadyError(f"cluster {cluster}: {refusal or engine.error}")
+        return EngineObjects(self._static.engine(cluster, engine.source), stack)
 
     def doubt(self, cluster: str) -> None:
         """Choose a manager again after a failed call."""

@@ -1,0 +1,66 @@
+"""A stack's networks, configs and secrets on one plain Engine."""
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
+
+from skep.model.json import JsonObject, object_at
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
+from skep.planner import engine_stacks
+from skep.planner.data_mounts import object_of, volume_name
+from skep.planner.service_spec import WORKLOAD_LABEL
+from skep.ports import Engine
+
+
+class EngineObjects:
+    """Implements ports.ObjectDriver with local networks, and a data volume for each config and secret."""
+
+    def __init__(self, engine: Engine, stack: str) -> None:
+        self._engine, self._volumes, self._stack = engine, engine.data_volumes, stack
+
+    async def objects(self) -> Sequence[ClusterObject]:
+        data = [
+            ClusterObject(*ref, volume.name, volume.labels, fixed_labels=True)
+            for volume in await self._volumes.list()
+            if volume.complete and (ref := object_of(volume.name))
+        ]
+        return [*await self._engine.cluster_objects("network"), *data]
+
+    async def users(self) -> Mapping[ObjectRef, Collection[str]]:
+        """A workload's containers are reported by the workload's name, like a service's tasks."""
+        containers = await self._engine.containers({})
+        owners = {one.name: one.labels.get(WORKLOAD_LABEL, one.name) for one in containers}
+        users: defaultdict[ObjectRef, set[str]] = defaultdict(set)
+        for container in containers:
+            for network in container.networks:
+                users["network", network].add(owners[container.name])
+        for volume in await self._volumes.list():
+            if ref := object_of(volume.name):
+                users[ref].update(owners.get(name, name) for name in volume.users)
+        return dict(users)
+
+    def network_body(self, body: JsonObject) -> JsonObject:
+        return engine_stacks.network_body(body)
+
+    async def has_content(self, data: ClusterObject, content: bytes) -> bool:
+        return await self._volumes.read(data.id) == content
+
+    async def create(self, kind: ObjectKind, body: JsonObject, content: bytes | None) -> None:
+        if kind == "network":
+            await self._engine.create_network(body)
+        else:
+            labels = {name: str(value) for name, value in object_at(body, "Labels").items()}
+            await self._volumes.create(volume_name(kind, str(body["Name"])), labels, content or b"")
+
+    async def set_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None:
+        """Docker cannot change the labels of a volume. Plans report the difference."""
+
+    async def remove(self, found: ClusterObject) -> None:
+        """Also removes the volumes of the stack's interrupted deploys, which `objects` does not list."""
+        for volume in await self._volumes.list():
+            if not volume.complete and volume.labels.get(NAMESPACE_LABEL) == self._stack:
+                await self._volumes.remove(volume.name)
+        if found.kind == "network":
+            await self._engine.remove_network(found.id)
+        else:
+            await self._volumes.remove(found.id)

@@ -1,0 +1,191 @@
+"""Data volumes, which hold configs and secrets on a plain Engine.
+
+The Engine API reaches a volume's files only through a container. Each access therefore creates a helper container from
+an empty image, and removes it without starting it.
+"""
+
+import asyncio
+import io
+import tarfile
+import time
+import uuid
+from collections import defaultdict
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from urllib.parse import quote
+from weakref import WeakValueDictionary
+
+from msgspec import Struct
+
+from skep.docker.connection import ACT_TIMEOUT_S, OBJECT_BYTES_MAX, Connection, Request
+from skep.model.engine import DataVolume
+from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
+from skep.model.json import JsonObject
+from skep.ports import Engine
+
+HELPER_IMAGE = "skep/empty:1"
+
+ID_LABEL = "skep.data-id"
+"""Marks a data volume, and distinguishes it from earlier volumes with the same name."""
+
+_MOUNT = "/volume"
+_DIRECTORY = "private"
+"""Has mode 0700, so that only root can reach the files, whatever their own owner and mode."""
+_CONTENT = "content"
+
+
+class _Volume(Struct):
+    Mountpoint: str
+    Labels: dict[str, str] | None = None
+
+
+class _Mount(Struct):
+    Name: str = ""
+
+
+class _Container(Struct):
+    Names: list[str] | None = None
+    Mounts: list[_Mount] | None = None
+
+
+class DockerDataVolumes:
+    """Implements ports.DataVolumes."""
+
+    def __init__(self, engine: Engine, connection: Connection) -> None:
+        self._engine, self._http = engine, connection
+        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._copies: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)
+        """The copies known to exist in each volume, as (volume ID, file name)."""
+
+    async def list(self) -> Sequence[DataVolume]:
+        volumes = await self._engine.volumes({ID_LABEL: ""})
+        users = await self._users() if volumes else {}
+        return [
+            DataVolume(
+                name=volume.name,
+                labels={name: value for name, value in volume.labels.items() if name != ID_LABEL},
+                users=tuple(sorted(users[volume.name] - {_writer(volume.name), _reader(volume.name)})),
+                complete=_writer(volume.name) not in users[volume.name],
+            )
+            for volume in volumes
+        ]
+
+    async def _users(self) -> Mapping[str, set[str]]:
+        users: defaultdict[str, set[str]] = defaultdict(set)
+        for container in await self._http.read("list containers", "containers/json", list[_Container], [("all", "1")]):
+            for mount in container.Mounts or ():
+                users[mount.Name].update(name.lstrip("/") for name in container.Names or ())
+        return users
+
+    async def create(self, name: str, labels: Mapping[str, str], content: bytes) -> None:
+        """The writer is created together with the volume and removed last, so it marks an incomplete volume."""
+        async with self._lock(name):
+            if await self._engine.container(_writer(name)) is not None:
+                await self._remove(name)
+            with suppress(NotFoundError):
+                await self._inspect(name)
+                raise ConflictError(f"volume {name} already exists on {self._http.endpoint}")
+            await self._create_helper(_writer(name), name, {**labels, ID_LABEL: uuid.uuid4().hex})
+            try:
+                await self._write(_writer(name), _archive(_CONTENT, content, 0, 0, 0o400))
+            except SkepError:
+                with suppress(SkepError):
+                    await self._remove(name)
+                raise
+            await self._engine.remove_container(_writer(name))
+
+    async def read(self, name: str) -> bytes:
+        async with self._lock(name):
+            await self._inspect(name)
+            async with self._opened(name) as helper:
+                return await self._read(helper, _CONTENT)
+
+    async def file(self, name: str, uid: int, gid: int, mode: int) -> str:
+        """An existing copy is never rewritten, because containers may have mounted it."""
+        file = f"{uid}-{gid}-{mode:o}"
+        async with self._lock(name):
+            volume = await self._inspect(name)
+            copy = ((volume.Labels or {}).get(ID_LABEL, ""), file)
+            if copy not in self._copies[name]:
+                async with self._opened(name) as helper:
+                    try:
+                        await self._read(helper, file)
+                    except NotFoundError:
+                        await self._write(helper, _archive(file, await self._read(helper, _CONTENT), uid, gid, mode))
+                self._copies[name].add(copy)
+        return f"{volume.Mountpoint}/{_DIRECTORY}/{file}"
+
+    async def remove(self, name: str) -> None:
+        async with self._lock(name):
+            await self._remove(name)
+
+    async def _remove(self, name: str) -> None:
+        for helper in (_reader(name), _writer(name)):
+            await self._engine.remove_container(helper)
+        await self._engine.remove_volume(name)
+        self._copies.pop(name, None)
+
+    def _lock(self, name: str) -> asyncio.Lock:
+        return self._locks.setdefault(name, asyncio.Lock())
+
+    async def _inspect(self, name: str) -> _Volume:
+        return await self._http.read(f"inspect volume {name}", f"volumes/{quote(name)}", _Volume)
+
+    @asynccontextmanager
+    async def _opened(self, name: str) -> AsyncIterator[str]:
+        """Provide a helper for an existing volume. A helper left by a crash is reused."""
+        with suppress(ConflictError):
+            await self._create_helper(_reader(name), name, {})
+        try:
+            yield _reader(name)
+        finally:
+            await self._engine.remove_container(_reader(name))
+
+    async def _create_helper(self, helper: str, volume: str, labels: Mapping[str, str]) -> None:
+        options: JsonObject = {"NoCopy": True, "Labels": labels, "DriverConfig": {"Name": "local"}}
+        mount: JsonObject = {"Type": "volume", "Source": volume, "Target": _MOUNT, "VolumeOptions": options}
+        host: JsonObject = {"NetworkMode": "none", "Mounts": [mount]}
+        async with self._lock(HELPER_IMAGE):
+            if await self._engine.image(HELPER_IMAGE) is None:
+                await self._engine.import_image(HELPER_IMAGE, _archive("empty", b"", 0, 0, 0o400), ())
+        await self._engine.create_container(helper, {"Image": HELPER_IMAGE, "Cmd": ["unused"], "HostConfig": host})
+
+    async def _write(self, helper: str, archive: AsyncIterator[bytes]) -> None:
+        path, query = f"containers/{quote(helper)}/archive", [("path", _MOUNT)]
+        async with self._http.stream(Request(f"copy a file to {helper}", "PUT", path, query, archive), ACT_TIMEOUT_S):
+            pass
+
+    async def _read(self, helper: str, file: str) -> bytes:
+        what, query = f"copy a file from {helper}", [("path", f"{_MOUNT}/{_DIRECTORY}/{file}")]
+        data = await self._http.raw(what, f"containers/{quote(helper)}/archive", query, OBJECT_BYTES_MAX)
+        try:
+            with tarfile.open(fileobj=io.BytesIO(data), mode="r:") as archive:
+                if (content := archive.extractfile(file)) is None:
+                    raise RejectedError(f"could not {what} on {self._http.endpoint}: {file} is not a regular file")
+                return content.read()
+        except (tarfile.TarError, KeyError) as error:
+            raise UnavailableError(f"could not {what} on {self._http.endpoint}: invalid archive") from error
+
+
+def _writer(volume: str) -> str:
+    return f"{volume}.writer"
+
+
+def _reader(volume: str) -> str:
+    return f"{volume}.reader"
+
+
+async def _archive(name: str, content: bytes, uid: int, gid: int, mode: int) -> AsyncIterator[bytes]:
+    """A tar stream with one file. A final hard link gives it its name, so an interrupted upload never has that name."""
+    directory, upload, link = (tarfile.TarInfo(f"{_DIRECTORY}/{part}") for part in ("", ".upload", name))
+    directory.type, directory.mode = tarfile.DIRTYPE, 0o700
+    upload.size = len(content)
+    link.type, link.linkname = tarfile.LNKTYPE, upload.name
+    for entry in (upload, link):
+        entry.uid, entry.gid, entry.mode, entry.mtime = uid, gid, mode, int(time.time())
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w") as archive:
+        archive.addfile(directory)
+        archive.addfile(upload, io.BytesIO(content))
+        archive.addfile(link)
+    yield data.getvalue()

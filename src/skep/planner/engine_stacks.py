@@ -1,0 +1,123 @@
+"""Adapts a stack to one plain Engine, and finds the parts that cannot run there."""
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
+from skep.model.errors import Fault
+from skep.model.json import JsonObject, object_at
+from skep.model.spec import Port, WorkloadSpec
+from skep.model.stack import StackContents
+from skep.planner import container_spec
+from skep.planner.constraints import constraint_parts, is_met
+from skep.planner.data_mounts import files_of, target_of
+from skep.planner.docker_limits import faults_on
+from skep.planner.stack_objects import data_of, external
+
+_OVERLAY_OPTIONS = ("encrypted", "com.docker.network.driver.overlay.")
+_ALL_ADDRESSES = ("", "0.0.0.0", "::")
+_ID = re.compile(r"[0-9]{1,10}")
+_ID_MAX = 2**31 - 1
+
+
+def network_body(body: JsonObject) -> JsonObject:
+    """Turn an overlay network into a bridge network. Other drivers stay."""
+    if body.get("Driver") not in (None, "", "overlay"):
+        return body
+    options = {name: v for name, v in object_at(body, "Options").items() if not name.startswith(_OVERLAY_OPTIONS)}
+    return {**body, "Driver": "bridge", "Options": options}
+
+
+def notes(workloads: Sequence[WorkloadSpec]) -> Iterator[str]:
+    """Name the ignored constraints, except those that the only node of a Swarm would meet."""
+    for spec in workloads:
+        ignored = [c for c in spec.constraints if c not in container_spec.constraints_of(spec) and not _is_met_alone(c)]
+        if ignored:
+            yield f"{spec.name}: placement by role or node label is ignored on a plain Engine: {', '.join(ignored)}"
+
+
+def _is_met_alone(constraint: str) -> bool:
+    return is_met(constraint, "manager" if constraint_parts(constraint)[0].lower() == "node.role" else None)
+
+
+def faults(contents: StackContents, workloads: Sequence[WorkloadSpec], cluster: ClusterSnapshot) -> Iterator[Fault]:
+    """All reasons why a stack cannot run on a cluster of plain Engines. `workloads` has the order of its services."""
+    if refusal := container_spec.stack_refusal(cluster.engines):
+        yield Fault(f"{cluster.name}: {refusal}", "cluster")
+        return
+    yield from _data_faults(contents)
+    published: list[tuple[str, Port]] = []
+    for service, spec in zip(contents.services, workloads, strict=True):
+        found = [
+            *_replica_faults(spec),
+            *_port_conflicts(spec, published),
+            *_file_faults(spec),
+            *_constraint_faults(spec, cluster.engines[0]),
+            *(Fault(str(fault)) for fault in faults_on(ClusterKind.ENGINE, spec)),
+            *map(Fault, container_spec.refusals(spec, cluster.engines)),
+        ]
+        yield from (replace(one, path=f"services.{service.name}.{one.path}".rstrip(".")) for one in found)
+        published += [(service.name, port) for port in _fixed_ports(spec)]
+
+
+def _data_faults(contents: StackContents) -> Iterator[Fault]:
+    for kind, name in sorted(external(contents)):
+        if kind != "network":
+            message = f"a plain Engine has no external {kind}s. Use `file` or `environment` instead of `external`"
+            yield Fault(message, f"{kind}s.{name}")
+    for kind, data in data_of(contents):
+        if data.body.get("Templating"):
+            message = "only a Swarm renders templates. Provide the final content instead"
+            yield Fault(message, f"{kind}s.{data.name}.template_driver")
+        if data.body.get("Driver"):
+            yield Fault("only a Swarm has secret drivers. Use `file` or `environment`", f"{kind}s.{data.name}.driver")
+
+
+def _fixed_ports(spec: WorkloadSpec) -> list[Port]:
+    return [port for port in spec.ports if port.published] if spec.count or spec.mode == "global" else []
+
+
+def _replica_faults(spec: WorkloadSpec) -> Iterator[Fault]:
+    if spec.count > 1 and (ports := _fixed_ports(spec)):
+        yield Fault(
+            f"{spec.count} replicas cannot share port {ports[0].published}, because a plain Engine has no routing "
+            "mesh. Run one replica, or publish the port through a proxy service",
+            "ports",
+        )
+    if 0 < spec.max_per_node < spec.count and not spec.restart.once:
+        message = f"only {spec.max_per_node} of {spec.count} replicas fit on one Engine. Raise the limit, or run fewer"
+        yield Fault(message, "deploy.placement.max_replicas_per_node")
+
+
+def _port_conflicts(spec: WorkloadSpec, published: Sequence[tuple[str, Port]]) -> Iterator[Fault]:
+    for port in _fixed_ports(spec):
+        if other := next((service for service, taken in published if _overlap(port, taken)), ""):
+            yield Fault(
+                f"service {other} also publishes {port.published}/{port.protocol}. Choose another port", "ports"
+            )
+
+
+def _overlap(one: Port, other: Port) -> bool:
+    if (one.published, one.protocol) != (other.published, other.protocol):
+        return False
+    return one.host_ip == other.host_ip or one.host_ip in _ALL_ADDRESSES or other.host_ip in _ALL_ADDRESSES
+
+
+def _file_faults(spec: WorkloadSpec) -> Iterator[Fault]:
+    targets = Counter(mount.target for mount in spec.mounts)
+    for kind, file in files_of(spec):
+        target = target_of(kind, file)
+        if not all(_ID.fullmatch(id) and int(id) <= _ID_MAX for id in (file.uid, file.gid)):
+            yield Fault(f"the uid and gid of {target} must be numbers from 0 to {_ID_MAX}", f"{kind}s")
+        if targets[target] == 1:
+            yield Fault(f"{target} is the target of more than one mount. Choose another target", f"{kind}s")
+        targets[target] += 1
+
+
+def _constraint_faults(spec: WorkloadSpec, engine: EngineState) -> Iterator[Fault]:
+    for constraint in container_spec.constraints_of(spec) if engine.heard else ():
+        if not container_spec.fits(replace(spec, constraints=(constraint,)), engine):
+            message = f"engine {engine.hostname} does not meet `{constraint}`. Change or remove the constraint"
+            yield Fault(message, "deploy.placement.constraints")
