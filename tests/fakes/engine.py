@@ -4,7 +4,17 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
 from typing import TypeVar
 
-from skep.model.engine import EngineEvent, EngineInfo, JoinTokens, Node, PinnedImage, Service, SwarmLabels, Task
+from skep.model.engine import (
+    EngineEvent,
+    EngineInfo,
+    JoinTokens,
+    Network,
+    Node,
+    PinnedImage,
+    Service,
+    SwarmLabels,
+    Task,
+)
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest
 from skep.model.json import JsonObject
@@ -180,6 +190,11 @@ class FakeEngine(LocalCalls):
             for one in host.networks.values()
         ]
         return local + (host.swarm.objects.listed(kind) if host.swarm else [])
+
+    async def networks(self) -> Sequence[Network]:
+        local, swarm = await super().networks(), self._host().swarm
+        shared = swarm.objects.listed("network") if swarm else []
+        return [*local, *(Network(one.id, one.name, one.labels, "overlay", ()) for one in shared)]
 
     def _create_network(self, host: Host, body: JsonObject) -> str:
         if body.get("Driver") == "overlay":

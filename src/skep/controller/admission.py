@@ -612,11 +612,11 @@ class ConflictCheck:
         self, specs: Sequence[WorkloadSpec], applied: Sequence[Spec], stored: Sequence[SpecDocument]
     ) -> list[str]:
         """Find ports published twice on a Swarm. Services can share a port only if all use host mode."""
-        publishing = [spec for spec in specs if _published(spec)]
+        publishing = [spec for spec in specs if published_ports(spec)]
         if not publishing:
             return []
-        before = {spec.name: _published(spec) for spec in _publishing(stored)}
-        there = {**before, **{spec.name: _published(spec) for spec in specs}}
+        before = {spec.name: published_ports(spec) for spec in publishing_workloads(stored)}
+        there = {**before, **{spec.name: published_ports(spec) for spec in specs}}
         users: dict[str, list[str]] = {}
         for name, ports in there.items():
             for port in ports:
@@ -630,7 +630,7 @@ class ConflictCheck:
                     pair = frozenset({spec.name, other})
                     if len(pair) == 1 or (port, pair) in conflicts or places[spec.name] != places[other]:
                         continue
-                    is_new = _is_taken(port, pair, there) and not _is_taken(port, pair, before)
+                    is_new = is_port_taken(port, pair, there) and not is_port_taken(port, pair, before)
                     if is_new and await self._is_swarm(places[spec.name]):
                         conflicts[port, pair] = (
                             f"workload {spec.name} conflicts with workload {other}: both publish port {port} on the "
@@ -658,9 +658,9 @@ def _groups(documents: Iterable[SpecDocument]) -> Iterator[GroupSpec]:
     return (spec for spec in _read(d for d in documents if d.key.kind == "group") if isinstance(spec, GroupSpec))
 
 
-def _publishing(documents: Iterable[SpecDocument]) -> Iterator[WorkloadSpec]:
+def publishing_workloads(documents: Iterable[SpecDocument]) -> Iterator[WorkloadSpec]:
     """Return the workloads that may publish a port, without parsing the others."""
-    found = _read(d for d in documents if d.key.kind == "workload" and b'"Published"' in d.spec)
+    found = _read(d for d in documents if d.key.kind == "workload" and b'"Published' in d.spec)
     return (spec for spec in found if isinstance(spec, WorkloadSpec))
 
 
@@ -671,12 +671,12 @@ def _read(documents: Iterable[SpecDocument]) -> Iterator[Spec]:
             yield spec_of(document.spec)
 
 
-def _published(spec: WorkloadSpec) -> Mapping[str, str]:
+def published_ports(spec: WorkloadSpec) -> Mapping[str, str]:
     """The mode of each port that the spec names."""
     return {f"{port.published}/{port.protocol}": port.mode for port in spec.ports if port.published}
 
 
-def _is_taken(port: str, names: Iterable[str], published: Mapping[str, Mapping[str, str]]) -> bool:
+def is_port_taken(port: str, names: Iterable[str], published: Mapping[str, Mapping[str, str]]) -> bool:
     """Whether all these workloads publish the port, at least one in ingress mode."""
     modes = [published.get(name, {}).get(port, "") for name in names]
     return all(modes) and "ingress" in modes

@@ -6,6 +6,8 @@ for the reconciler to carry the change out.
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -26,6 +28,9 @@ from skep.specs.parse import ParsedSpec, SourceFile, parse, read, require_one
 from skep.specs.validation import COUNT_MAX
 from skep.store.documents import SpecDocument, spec_of
 
+if TYPE_CHECKING:
+    from skep.controller.stacks.requests import StackRequests
+
 log = structlog.get_logger()
 
 WRITE_ATTEMPTS = 10
@@ -42,8 +47,9 @@ _INSTEAD = {
 }
 """The advice for each command that a stack's workload refuses."""
 
-RedeployReasons = Callable[[StackSpec], Awaitable[Sequence[str]]]
-"""Returns the reasons to deploy a stack again although its spec is unchanged."""
+
+def _no_stacks() -> "StackRequests":
+    raise RefusedError("this controller does not run stacks")
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,25 +83,30 @@ class Commands:
         safety: SafetyCheck,
         conflicts: ConflictCheck,
         predictor: EffectPredictor,
-        redeploy_reasons: RedeployReasons | None = None,
+        stacks: Callable[[], "StackRequests"] = _no_stacks,
     ) -> None:
         self._catalog, self._topology, self._validator, self._safety = catalog, topology, validator, safety
         self._event_log, self._clock, self._uid, self._wake = event_log, clock, uid, wake
         self._awaits_apply, self._conflicts, self._predictor = awaits_apply, conflicts, predictor
-        self._redeploy_reasons = redeploy_reasons
+        self._stacks = stacks
 
-    async def read(self, files: Sequence[SourceFile], kind: Kind | None = None) -> tuple[ParsedSpec, ...]:
+    async def read(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[ParsedSpec, ...]:
         """Parse and validate the files, and check them against existing objects.
 
-        If `kind` is given, other kinds are rejected. Raises InvalidError or RefusedError with all faults found.
+        Raises InvalidError or RefusedError with all faults found.
         """
-        parsed, faults = read(files, kind)
+        parsed, faults = read(files, options.kind)
         hidden = [(one, hidden_faults(one)) for one in parsed]
         readable = [one for one, its_faults in hidden if not its_faults]
-        await self._validator.check(readable, (*faults, *(fault for _, its_faults in hidden for fault in its_faults)))
+        found = [*faults, *(fault for _, its_faults in hidden for fault in its_faults)]
+        specs = [one.spec for one in readable]
+        for one in readable:
+            if isinstance(one.spec, StackSpec):
+                of_stack = await self._stacks().faults(one.spec, specs, adopt=options.adopt)
+                found += [replace(fault, file=one.file) for fault in of_stack]
+        await self._validator.check(readable, found)
         if not parsed:
             raise InvalidError([Fault("contains no group or workload", file=f.name) for f in files])
-        specs = [p.spec for p in parsed]
         await self._refuse_owned("apply", [spec.key for spec in specs])
         await self._conflicts.refuse(specs)
         await self._safety.refuse(specs)
@@ -112,19 +123,22 @@ class Commands:
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
     ) -> tuple[ChangeView, ...]:
         """Store the specs if all are valid. Groups go first, so that workloads can wait for their changes."""
-        specs = [p.spec for p in await self.read(files, options.kind)]
+        specs = [p.spec for p in await self.read(files, options)]
         require_one([spec.key for spec in specs], options.if_generation)
-        groups_first = sorted(specs, key=lambda spec: isinstance(spec, WorkloadSpec))
-        changes = {spec.key: await self._apply_one(spec, who, options) for spec in groups_first}
+        groups_first = sorted(specs, key=lambda spec: spec.key.kind is not Kind.GROUP)
+        changes = {spec.key: await self._apply_one(spec, specs, who, options) for spec in groups_first}
         return tuple(changes[spec.key] for spec in specs)
 
-    async def _apply_one(self, spec: Spec, who: str, options: ApplyOptions) -> ChangeView:
-        why, resolve = options.why, options.resolve and isinstance(spec, WorkloadSpec)
+    async def _apply_one(self, spec: Spec, request: Sequence[Spec], who: str, options: ApplyOptions) -> ChangeView:
+        why, resolve = options.why, options.resolve and spec.key.kind is not Kind.GROUP
         if resolve:
             why = f"{why}; {RESOLVED_AGAIN}" if why else RESOLVED_AGAIN
         author = self._author(who, why)
+        store = partial(self._store, author=author, adopt=options.adopt, resolve=resolve, only=options.if_generation)
         try:
-            return await self._store(spec, author, options.adopt, resolve=resolve, only=options.if_generation)
+            if isinstance(spec, StackSpec):
+                return await self._stacks().deploy(spec, request, options, partial(store, again=True))
+            return await store(spec)
         except OtherGenerationError as error:
             raise ConflictError(str(error)) from None
 
@@ -149,8 +163,6 @@ class Commands:
     ) -> ChangeView:
         """Store a checked spec and describe the change. `only` is the generation that the object must be at."""
         text, again = to_json(spec), again or self._awaits_apply(spec.key)
-        if isinstance(spec, StackSpec) and self._redeploy_reasons and not (again or resolve):
-            again = bool(await self._redeploy_reasons(spec))
         for _ in range(WRITE_ATTEMPTS):
             before = await self._catalog.get(spec.key)
             earlier = before or await self._catalog.before(spec.key)

@@ -12,6 +12,7 @@ import asyncio
 import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
 from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
 from skep.controller.adoption import Adoptions
@@ -74,6 +75,9 @@ from skep.ports import Attach, Clock, Engines, InstancePlugin, Plugins, Secrets,
 from skep.specs.canonical import to_json
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
+
+if TYPE_CHECKING:
+    from skep.controller.stacks.requests import StackRequests
 
 FRESH_S = 1.0
 """A request for fresh status triggers a reconcile if the last observation is older than this."""
@@ -155,7 +159,7 @@ class ControlPlane:
             self._safety,
             ConflictCheck(self._catalog, self._topology, world.plugins, world.static),
             self._effects,
-            self._redeploy_reasons,
+            self._stack_requests,
         )
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
         self.client_logins = ClientLogins()
@@ -341,14 +345,33 @@ class ControlPlane:
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make, without storing anything."""
-        specs = [p.spec for p in await self._commands.read(files, options.kind)]
+        specs = [p.spec for p in await self._commands.read(files, options)]
         existing = {document.key for document in await self._catalog.list()}
         await self._refresh(*(spec.key for spec in specs if spec.key in existing))
-        return await Preview(self._catalog, self._reconciler, self._effects, self._awaits_apply).plan(specs, options)
+        preview = Preview(self._catalog, self._reconciler, self._effects, self._awaits_apply)
+        others = iter(await preview.plan([spec for spec in specs if not isinstance(spec, StackSpec)], options))
+        plans = [
+            await self._stack_requests().plan(spec, specs, options) if isinstance(spec, StackSpec) else next(others)
+            for spec in specs
+        ]
+        return tuple(plans)
+
+    def _stack_requests(self) -> "StackRequests":
+        from skep.controller.stacks import preview, requests, survey  # noqa: PLC0415 - not needed at start-up
+
+        world, catalog, objects = self._world, self._catalog, self._stack_objects
+        workloads = self._reconciler(Kind.WORKLOAD)
+        return requests.StackRequests(
+            catalog,
+            survey.Surveyor(catalog, self._topology, world.clusters, world.static, objects, self._options.controller),
+            objects,
+            preview.ServicePreview(catalog, self._effects, workloads, self._record, self.client_logins),
+            self._redeploy_reasons,
+        )
 
     async def check(self, files: Sequence[SourceFile]) -> tuple[str, ...]:
-        """Validate the files and return the keys that they define."""
-        return tuple(str(p.spec.key) for p in await self._commands.read(files))
+        """Validate the files and return the keys that they define. Services that could be adopted are no fault."""
+        return tuple(str(p.spec.key) for p in await self._commands.read(files, ApplyOptions(adopt=True)))
 
     async def delete(
         self,

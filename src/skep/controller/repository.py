@@ -167,7 +167,7 @@ class SpecCatalog:
                 return before
             document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
             revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why, deploy=deploy)
-            history = await self._extended_history(before, revision)
+            history = await self.extended_history(before, revision)
             document = replace(document, history=history, owner=owner or (current.owner if current else None))
             await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0, term=term)
             if stored is None and before is not None:
@@ -222,7 +222,7 @@ class SpecCatalog:
             )
         generation = before.generation + 1
         revision = Revision(generation, author.who, author.when_s, before.spec, removed=True, why=author.why)
-        history = await self._extended_history(before, revision)
+        history = await self.extended_history(before, revision)
         document = replace(before, generation=generation, removed=True, history=history, fault="")
         await self._store.put(spec_path(key), encode(document), version=stored.version, term=term)
         return document
@@ -237,7 +237,7 @@ class SpecCatalog:
         revision = Revision(
             before.generation + 1, author.who, author.when_s, spec, why=author.why, automatic=True, deploy=deploy
         )
-        history = await self._extended_history(before, revision)
+        history = await self.extended_history(before, revision)
         after = replace(before, generation=revision.generation, spec=spec, history=history, resolve=0)
         await self._replace(before, after, term)
         return after
@@ -285,7 +285,8 @@ class SpecCatalog:
         except RefusedError:
             return Followed()
 
-    async def _extended_history(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
+    async def extended_history(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
+        """Return the revisions that are kept once `revision` is added."""
         if before is None:
             return (revision,)
         followed = await self._followed(before.key)

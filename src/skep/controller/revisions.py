@@ -314,7 +314,7 @@ def _differences(before: Any, after: Any, path: str, hidden: bool) -> Iterator[F
     old, new = _text(before), _text(after)
     if old == new and change == "changed":  # only the type changed, such as 1 to "1"
         old, new = (json.dumps(value) for value in (before, after))
-    if _is_secret(path, old, new) or (hidden and _PLUGIN.match(path)):
+    if is_secret(path, old, new) or (hidden and _PLUGIN.match(path)):
         yield FieldView(path, change, secret=True)
     else:
         yield FieldView(path, change, old, new)
@@ -337,7 +337,8 @@ def _text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, separators=(",", ":"))
 
 
-def _is_secret(path: str, *texts: str) -> bool:
+def is_secret(path: str, *texts: str) -> bool:
+    """Whether a diff must hide the values of this field."""
     if path.startswith("Env.") or (path.startswith("Logging.Options.") and not _LOG_ROTATION.fullmatch(path)):
         return True
     if path in ("Mounts", "Networks"):

@@ -1,0 +1,212 @@
+"""Finds the reasons why a stack cannot be deployed. On a Swarm, nothing is refused for a limit that Docker lacks."""
+
+import re
+from collections.abc import Iterator, Mapping
+
+from skep.controller.admission import is_port_taken, published_ports, publishing_workloads
+from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.workloads import workloads_of
+from skep.controller.workloads import CONTAINERS
+from skep.model.engine import ClusterKind, Service
+from skep.model.errors import Fault, did_you_mean
+from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.stack_objects import ObjectRef
+from skep.planner import engine_stacks
+from skep.planner.docker_limits import faults_on
+from skep.planner.service_spec import CONTROLLER_LABEL
+from skep.planner.stack_objects import NAME_MAX, data_of, declared, foreign_network, references
+from skep.planner.stack_service import mode_of, origin_of
+
+PREDEFINED_NETWORKS = frozenset({"host", "bridge", "none", "default"})
+"""External networks that Docker does not look up."""
+
+LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
+
+SIZE_LIMIT_KIB = {"config": 1000, "secret": 500}
+
+_DATA_NAME = re.compile(r"[a-zA-Z0-9]([a-zA-Z0-9_.-]*[a-zA-Z0-9])?")
+
+
+def stack_faults(survey: Survey, *, adopt: bool) -> Iterator[Fault]:
+    """All faults, with paths as in a stack file. An unreachable cluster is checked later, by the reconciler."""
+    if adopt and survey.unreachable and survey.before is None:
+        yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
+    yield from _name_faults(survey, adopt)
+    yield from _external_faults(survey)
+    yield from _object_faults(survey)
+    if survey.cluster.kind is ClusterKind.SWARM:
+        yield from _port_faults(survey)
+        yield from _swarm_service_faults(survey)
+        yield from _swarm_object_faults(survey)
+    elif survey.cluster.kind in CONTAINERS:
+        yield from engine_stacks.faults(survey.spec.contents, survey.workloads, survey.cluster)
+
+
+def _path(workload: WorkloadSpec) -> str:
+    return f"services.{origin_of(workload).service}"
+
+
+def _object_path(survey: Survey, kind: str, name: str) -> str:
+    return f"{kind}s.{name.removeprefix(f'{survey.spec.name}_')}"
+
+
+def _neighbour_workloads(survey: Survey) -> Iterator[WorkloadSpec]:
+    for spec in survey.neighbours:
+        if isinstance(spec, StackSpec):
+            yield from workloads_of(spec, survey.cluster.name)
+        elif isinstance(spec, WorkloadSpec):
+            yield spec
+
+
+# --- Names
+
+
+def _name_faults(survey: Survey, adopt: bool) -> Iterator[Fault]:
+    requested, unmanaged = {one.name for one in _neighbour_workloads(survey)}, []
+    pruned = survey.orphans() if survey.spec.prune else ()
+    spellings = {name.casefold(): name for name in sorted({*survey.services, *survey.local}) if name not in pruned}
+    for workload in survey.workloads:
+        name, live = workload.name, survey.services.get(workload.name)
+        twin = spellings.setdefault(name.casefold(), name)
+        if name in requested:
+            yield Fault(f"another spec in this request also defines {name}. Rename one of them", _path(workload))
+        elif survey.own_workload(name):
+            continue
+        elif twin != name and survey.cluster.kind is ClusterKind.SWARM:
+            yield Fault(f"{name} conflicts with {twin}, because a Swarm ignores case in names", _path(workload))
+        elif why := _workload_conflict(survey, name, adopt) or (live and _service_conflict(survey, workload, live)):
+            yield Fault(why, _path(workload))
+        elif live and not adopt and name not in survey.local and live.labels.get(CONTROLLER_LABEL) != survey.controller:
+            unmanaged.append(name)
+    if unmanaged:
+        yield Fault(
+            f"these services already run, and this skep does not manage them: {', '.join(unmanaged)}. Use --adopt to "
+            "take them over; services that match the file are not restarted"
+        )
+
+
+def _workload_conflict(survey: Survey, name: str, adopt: bool) -> str:
+    stored = survey.stored.get(name)
+    if stored is None or stored.removed:
+        return ""
+    if stored.owner:
+        return f"{name} is a service of stack {stored.owner.stack}. Rename the service"
+    if name not in survey.local:
+        return f"workload {name} already exists on another cluster. Delete it, or rename the service"
+    return "" if adopt else f"workload {name} already exists. Delete it, or use --adopt to move it into the stack"
+
+
+def _service_conflict(survey: Survey, workload: WorkloadSpec, live: Service) -> str:
+    if live.name in survey.local:
+        return ""
+    if (stack := live.labels.get(NAMESPACE_LABEL, survey.spec.name)) != survey.spec.name:
+        return f"{live.name} is a service of stack {stack}. Rename the service"
+    if mode_of(live.spec) != mode_of(origin_of(workload).body):
+        return f"{live.name} runs in another mode. Adopt it with its current mode first, and then change the mode"
+    return ""
+
+
+# --- Networks, configs and secrets
+
+
+def _external_faults(survey: Survey) -> Iterator[Fault]:
+    if survey.unreachable:
+        return
+    stacks = [spec for spec in (survey.spec, *survey.neighbours) if isinstance(spec, StackSpec)]
+    defined = {ref for stack in stacks for ref in declared(stack.contents)}
+    users: dict[ObjectRef, dict[str, None]] = {}
+    for service in survey.spec.contents.services:
+        for ref in references(service.body):
+            users.setdefault(ref, {})[service.name] = None
+    for kind, name in sorted(users.keys() - defined):
+        if why := _unusable(survey, (kind, name)):
+            yield Fault(f"external {kind} {name} (used by {', '.join(users[kind, name])}) {why}", f"{kind}s")
+
+
+def _unusable(survey: Survey, ref: ObjectRef) -> str:
+    kind, name = ref
+    alike = [one for one in survey.inventory.objects.values() if one.kind == kind]
+    found = survey.inventory.objects.get(ref)
+    missing = f"does not exist{did_you_mean(name, (one.name for one in alike)) or '.'} Create it with"
+    if kind != "network":
+        return "" if found or not survey.manager else f"{missing} `docker {kind} create {name} FILE`"
+    if name in PREDEFINED_NETWORKS:
+        return ""
+    create = f"`docker network create {'--driver overlay ' if survey.manager else ''}{name}`"
+    if (found := found or next((one for one in alike if one.id == name), None)) is None:
+        return f"{missing} {create}"
+    is_local = survey.manager and found.spec.get("Scope") == "local"
+    return f"is local to one node. Remove it, and create it with {create}" if is_local else ""
+
+
+def _object_faults(survey: Survey) -> Iterator[Fault]:
+    for body in survey.spec.contents.networks:
+        found = survey.inventory.objects.get(("network", str(body["Name"])))
+        if found and not survey.inventory.owns(found):
+            yield Fault(foreign_network(found), _object_path(survey, "network", found.name))
+    for kind, data in data_of(survey.spec.contents):
+        exists = data.deployed_as and (survey.unreachable or (kind, data.deployed_as) in survey.inventory.objects)
+        if data.content is None and not data.body.get("Driver") and not exists:
+            message = "the content is neither in the request nor on the cluster. Deploy from the stack file"
+            yield Fault(message, _object_path(survey, kind, data.name))
+
+
+def _swarm_object_faults(survey: Survey) -> Iterator[Fault]:
+    for body in survey.spec.contents.networks:
+        name, driver = str(body["Name"]), str(body.get("Driver"))
+        found, path = survey.inventory.objects.get(("network", name)), _object_path(survey, "network", name)
+        if found is None and driver in LOCAL_DRIVERS and body.get("Scope") != "swarm":
+            yield Fault(f"services on a Swarm cannot use a local {driver} network. Set `driver: overlay`", path)
+        elif found and survey.inventory.owns(found) and found.spec.get("Scope") == "local":
+            yield Fault(f"the existing network is local to one node. Remove it with `docker network rm {name}`", path)
+    for kind, data in data_of(survey.spec.contents):
+        path = _object_path(survey, kind, data.name)
+        if len(data.name) > NAME_MAX or not _DATA_NAME.fullmatch(data.name):
+            rule = f"at most {NAME_MAX} characters: letters and digits, with . - or _ between them"
+            yield Fault(f"the name {data.name!r} must have {rule}", path)
+        if data.content is not None and not 0 < len(data.content) < SIZE_LIMIT_KIB[kind] * 1024:
+            yield Fault(f"a {kind} on a Swarm must have at least 1 byte and less than {SIZE_LIMIT_KIB[kind]} KiB", path)
+
+
+# --- Services on a Swarm
+
+_REJECTED_BY_SWARM = {"Name": "", "Constraints": ".deploy.placement.constraints"}
+"""The fields whose limits a manager enforces, and their paths in a stack file. Other limits fail only tasks."""
+
+
+def _swarm_service_faults(survey: Survey) -> Iterator[Fault]:
+    for workload in survey.workloads:
+        for fault in faults_on(ClusterKind.SWARM, workload):
+            if (path := _REJECTED_BY_SWARM.get(fault.path.partition("[")[0])) is not None:
+                yield Fault(fault.message, _path(workload) + path)
+        ports = list_at(origin_of(workload).body, "EndpointSpec", "Ports")
+        if workload.endpoint_mode == "dnsrr" and any(str(value_at(p, "PublishMode")).lower() != "host" for p in ports):
+            yield Fault("with `endpoint_mode: dnsrr`, each port needs `mode: host`", f"{_path(workload)}.ports")
+
+
+def _port_faults(survey: Survey) -> Iterator[Fault]:
+    """Compare with the ports of running services, and of workloads whose services do not exist yet."""
+    live = {name: _published(service.spec) for name, service in survey.services.items()}
+    stored = [one for name, one in survey.stored.items() if name in survey.local]
+    after = {one.name: published_ports(one) for one in publishing_workloads(stored)} | live
+    after |= {one.name: published_ports(one) for one in _neighbour_workloads(survey)}
+    leaving = [one.key.name for one in stored if one.removed] + (survey.orphans() if survey.spec.prune else [])
+    after |= {name: {} for name in (*leaving, *(one.name for one in survey.workloads))}
+    for workload in survey.workloads:
+        ports = after[workload.name] = _published(origin_of(workload).body)
+        for port in (port for port, mode in ports.items() if live.get(workload.name, {}).get(port) != mode):
+            for other in (name for name in after if name != workload.name and port in after[name]):
+                if is_port_taken(port, (workload.name, other), after):
+                    advice = "Use --prune to remove it" if other in survey.orphans() else "Choose another port"
+                    yield Fault(f"port {port} is also published by {other}. {advice}", f"{_path(workload)}.ports")
+
+
+def _published(service: JsonObject) -> Mapping[str, str]:
+    """The mode of each port that a service spec names."""
+    return {
+        f"{port['PublishedPort']}/{port.get('Protocol') or 'tcp'}".lower(): str(port.get("PublishMode") or "ingress")
+        for port in map(object_at, list_at(service, "EndpointSpec", "Ports"))
+        if port.get("PublishedPort")
+    }

@@ -1,0 +1,232 @@
+"""Predicts the effects of a deploy on a stack's services, networks, configs and secrets."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+
+from skep.controller.admission import ReadRecord
+from skep.controller.preview import EffectPredictor, of_found
+from skep.controller.reconciler import Reconciler
+from skep.controller.repository import SpecCatalog, next_document
+from skep.controller.revisions import fields, is_secret
+from skep.controller.stack_services import ClientLogins, choose_image
+from skep.controller.stacks.objects import contents_of
+from skep.controller.stacks.survey import Survey
+from skep.model.engine import LIVE, Node, Service, Task
+from skep.model.errors import NotFoundError, SkepError
+from skep.model.spec import WorkloadSpec
+from skep.model.stack import StackContents
+from skep.model.stack_objects import ObjectRef
+from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
+from skep.planner.service_spec import UID_LABEL
+from skep.planner.stack_objects import data_change, data_of, leftovers, network_change, owned, references
+from skep.planner.stack_service import (
+    ServiceChange,
+    is_job,
+    mode_of,
+    needs_newer_api,
+    origin_of,
+    replicas_of,
+    running_image,
+    service_change,
+)
+from skep.ports import Engine
+from skep.specs.canonical import to_json
+from skep.store.documents import spec_of
+
+# --- Services
+
+
+@dataclass(frozen=True, slots=True)
+class _Swarm:
+    """The facts that all services of a plan share. `nodes` go by ID, and `networks` are IDs by name."""
+
+    manager: Engine
+    nodes: Mapping[str, Node]
+    networks: Mapping[str, str]
+    api_version: str
+
+
+@dataclass(frozen=True, slots=True)
+class ServicePreview:
+    """Compares a stack's services with those on a Swarm, or else with their workloads' last observations."""
+
+    catalog: SpecCatalog
+    predictor: EffectPredictor
+    reconciler: Reconciler
+    record: ReadRecord
+    client_logins: ClientLogins
+
+    async def plan(self, survey: Survey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
+        """The services in the files, and then the others. `resolve`: find out whether image tags have moved."""
+        if manager := survey.manager:
+            is_new = any(needs_newer_api(service.body) for service in survey.spec.contents.services)
+            nodes = {node.id: node for node in await manager.nodes()}
+            swarm = _Swarm(
+                manager, nodes, await manager.network_ids(), (await manager.info()).api_version if is_new else ""
+            )
+            plans = [self._on_swarm(survey, swarm, one, resolve) for one in survey.workloads]
+        else:
+            plans = [self._from_workload(survey, one, resolve) for one in survey.workloads]
+        return tuple(await asyncio.gather(*plans, *(_orphan(survey, name) for name in survey.orphans())))
+
+    async def _on_swarm(self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool) -> ServicePlanView:
+        live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
+        if live is None or (stored and stored.removed):
+            return ServicePlanView(spec.name, "created")
+        own, record = survey.own_workload(spec.name), await self.record(spec.key)
+        resolve = resolve and (record.claimed or bool(record.ledger.applied))
+        image = await choose_image(swarm.manager, spec, live, resolve=resolve, login=self.client_logins.of(spec))
+
+        def compare(service: Service, nodes: Sequence[Node]) -> ServiceChange:
+            return service_change(
+                service, spec, swarm.networks, api_version=swarm.api_version, image=image, nodes=nodes
+            )
+
+        tasks, change = await _live_tasks(swarm.manager, live), compare(live, ())
+        replicas = _replicas(live, tasks)
+        dirty = await _dirty_tasks(swarm, live, tasks, compare) + max(0, replicas - len(tasks)) * change.restarts
+        is_scaled = spec.mode == "replicated" and not change.recreates
+        is_managed = own is not None and (live.labels.get(UID_LABEL) == own.uid or is_job(live.spec))
+        return ServicePlanView(
+            spec.name,
+            "adopted" if not is_managed else "configured" if change.fields else "unchanged",
+            tuple(map(_redacted, change.fields)),
+            replicas,
+            restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
+            note=_note(live, spec, change, is_taken_back=own is not None and not is_managed),
+        )
+
+    async def _from_workload(self, survey: Survey, spec: WorkloadSpec, resolve: bool) -> ServicePlanView:
+        stored = survey.stored.get(spec.name)
+        if stored is None or stored.removed:
+            replicas, restarts = _counts(() if stored else await self._effects_on_found(survey, spec))
+            return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
+        changed, note = fields(stored.spec, to_json(spec)), ""
+        replicas, restarts = _counts(await self.predictor.of(stored, spec))
+        if resolve and replicas > restarts and not survey.unreachable:
+            with suppress(SkepError):
+                if await self.reconciler.has_newer_image(stored):
+                    restarts, note = min(replicas, spec.count) if spec.mode == "replicated" else replicas, _TAG_MOVED
+        change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
+        return ServicePlanView(spec.name, change, changed, replicas, restarts, note)
+
+    async def _effects_on_found(self, survey: Survey, spec: WorkloadSpec) -> tuple[EffectView, ...]:
+        """The effects on containers that were freed, or left by a lost state directory."""
+        if any(map(survey.own_workload, survey.stored)) or not owned(survey.inventory, ()):
+            return ()
+        freed = await self.catalog.before(spec.key)
+        wanted = next_document(spec.key, to_json(spec), freed, uid="", adopt=False, resolve=False)
+        desired, observed, _ = await self.reconciler.preview(wanted, ())
+        return of_found(desired, observed, spec)
+
+
+_TAG_MOVED = "the tag points to a new image"
+
+
+def _counts(effects: Sequence[EffectView]) -> tuple[int, int]:
+    """The number of existing containers, and of those that are replaced."""
+    existing = sum(one.count for one in effects if one.effect != "create")
+    return existing, sum(one.count for one in effects if one.effect == "replace")
+
+
+async def _live_tasks(manager: Engine, service: Service) -> list[Task]:
+    """The tasks that should run. For a global job, there is one for each node that it ran on."""
+    try:
+        tasks = await manager.tasks({"service": [service.id]})
+    except NotFoundError:
+        return []
+    if mode_of(service.spec) == "GlobalJob":
+        return list({task.node_id: task for task in tasks if task.template == service.template}.values())
+    return [task for task in tasks if task.desired_state in LIVE]
+
+
+def _replicas(service: Service, tasks: Sequence[Task]) -> int:
+    is_global = mode_of(service.spec).startswith("Global")
+    return len({task.node_id for task in tasks}) if is_global else replicas_of(service.spec)
+
+
+async def _dirty_tasks(
+    swarm: _Swarm, live: Service, tasks: Sequence[Task], compare: Callable[[Service, Sequence[Node]], ServiceChange]
+) -> int:
+    """Count the tasks that the Swarm would replace. After a failed rollout, some may have the wanted template."""
+    is_mixed = any(task.template != live.template for task in tasks)
+    earlier = {**(await swarm.manager.earlier_specs(live.id) if is_mixed else {}), live.template: live.spec}
+    dirty = 0
+    for (template, node), count in Counter((task.template, task.node_id) for task in tasks).items():
+        origin = replace(live, spec=earlier.get(template, live.spec))
+        dirty += count * compare(origin, [swarm.nodes[node]] if node in swarm.nodes else []).restarts
+    return dirty
+
+
+def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_back: bool) -> str:
+    has_new_image = any(one.field == "Image" for one in change.fields)
+    notes = {
+        "last deployed outside skep": is_taken_back,
+        _TAG_MOVED: has_new_image and running_image(live.spec, origin_of(spec).body) is not None,
+        "a new mode removes the service and creates it again": change.recreates,
+        "the job runs again": is_job(live.spec) and change.restarts and not change.recreates,
+    }
+    return "; ".join(note for note, applies in notes.items() if applies)
+
+
+def _redacted(one: FieldView) -> FieldView:
+    """Hide the values that the plan of a workload hides. A service spec has other names for some fields."""
+    path = one.field.replace("LogDriver", "Logging", 1).replace("Healthcheck", "HealthCheck", 1)
+    texts = (text.replace('"DriverOpts":', '"Options":') for text in (one.old, one.new))
+    return FieldView(one.field, one.change, secret=True) if is_secret(path, *texts) else one
+
+
+async def _orphan(survey: Survey, name: str) -> ServicePlanView:
+    live, replicas = survey.services.get(name), 0
+    if survey.manager and live:
+        replicas = _replicas(live, await _live_tasks(survey.manager, live))
+    elif not survey.manager and isinstance(spec := spec_of(survey.stored[name].spec), WorkloadSpec):
+        replicas = spec.count
+    return ServicePlanView(name, "removed" if survey.spec.prune else "orphaned", replicas=replicas)
+
+
+def totals(services: Sequence[ServicePlanView]) -> StackTotalsView:
+    """Count the services by their change."""
+    restarts = [one.restarts for one in services if one.restarts]
+    return StackTotalsView(**Counter(one.change for one in services), restarted=len(restarts), restarts=sum(restarts))
+
+
+# --- Networks, configs and secrets
+
+
+def object_plans(
+    survey: Survey, history: Sequence[StackContents], others: Sequence[StackContents]
+) -> Iterator[ObjectPlanView]:
+    """The objects in the files, and then the others. `history` holds the revisions that are kept after the deploy."""
+    contents, inventory = survey.spec.contents, survey.inventory
+    last = next(iter(contents_of(survey.before.history)), StackContents()) if survey.before else StackContents()
+    if survey.driver is None:
+        yield from _compared_with(last, contents)
+        return
+    yield from (network_change(survey.driver.network_body(body), inventory) for body in contents.networks)
+    names = {one.name for one in survey.workloads}
+    in_use: set[ObjectRef] = {(kind, data.deployed_as) for kind, data in data_of(last)}
+    in_use |= {ref for name in names & survey.services.keys() for ref in references(survey.services[name].spec)}
+    yield from (data_change(kind, data, inventory, in_use) for kind, data in data_of(contents))
+    pruned = set(survey.orphans() if survey.spec.prune else ())
+    users = {
+        ref: set(users) - pruned - (names if ref[0] == "network" or not survey.manager else set())
+        for ref, users in inventory.users.items()
+    }
+    yield from leftovers(replace(inventory, users=users), history, others, prune=survey.spec.prune)
+
+
+def _compared_with(last: StackContents, contents: StackContents) -> Iterator[ObjectPlanView]:
+    old, new = _deployed_names(last), _deployed_names(contents)
+    for ref, name in new.items():
+        yield ObjectPlanView(
+            *ref, "created" if ref not in old else "unchanged" if old[ref] == name else "rotated", name
+        )
+
+
+def _deployed_names(contents: StackContents) -> dict[tuple[str, str], str]:
+    networks = {("network", str(body["Name"])): str(body["Name"]) for body in contents.networks}
+    return networks | {(kind, data.name): data.deployed_as for kind, data in data_of(contents)}

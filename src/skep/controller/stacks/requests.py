@@ -1,0 +1,133 @@
+"""Checks, plans and deploys the stacks of a request. A plan and a deploy make the same decision from the same facts."""
+
+import re
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, replace
+
+from skep.controller.repository import SpecCatalog, require_generation
+from skep.controller.revisions import fields
+from skep.controller.stacks.admission import stack_faults
+from skep.controller.stacks.history import current_deploy, stack_of
+from skep.controller.stacks.objects import StackObjects, contents_of
+from skep.controller.stacks.preview import ServicePreview, object_plans, totals
+from skep.controller.stacks.survey import Survey, Surveyor
+from skep.controller.workloads import CONTAINERS
+from skep.model.errors import Fault, InvalidError, RefusedError, UnavailableError
+from skep.model.spec import Spec, StackSpec
+from skep.model.state import Revision
+from skep.model.views import ApplyOptions, ChangeView, ObjectPlanView, PlanView, ServicePlanView, StackPlanView
+from skep.planner import engine_stacks
+from skep.planner.messages import explain_field
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument
+
+_NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
+
+_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|Services\.[^.]+\.DependsOn)\b")
+"""The fields of a stack that the plans of its services and objects do not show."""
+
+
+@dataclass(frozen=True, slots=True)
+class StackRequests:
+    """Handles the stacks in check, plan and apply. `request` always holds all specs that are applied together.
+
+    redeploy_reasons: the reasons to deploy a stored spec again, such as a failure.
+    """
+
+    catalog: SpecCatalog
+    surveyor: Surveyor
+    objects: StackObjects
+    services: ServicePreview
+    redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
+
+    async def faults(self, spec: StackSpec, request: Sequence[Spec], *, adopt: bool) -> list[Fault]:
+        """Return all reasons why the stack cannot be deployed."""
+        try:
+            survey = await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
+        except RefusedError as error:
+            return [Fault(str(error))]
+        return list(stack_faults(survey, adopt=adopt))
+
+    async def plan(self, spec: StackSpec, request: Sequence[Spec], options: ApplyOptions) -> PlanView:
+        """Return the effects of deploying the stack."""
+        survey = await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
+        return await self._plan(survey, options)
+
+    async def deploy(
+        self,
+        spec: StackSpec,
+        request: Sequence[Spec],
+        options: ApplyOptions,
+        store: Callable[[StackSpec], Awaitable[ChangeView]],
+    ) -> ChangeView:
+        """Create the stack's objects and `store` a new generation, unless the stack is unchanged.
+
+        Admission is repeated under the lock, because another deploy may have come first.
+        """
+        cluster = await self.surveyor.locate(spec, request)
+        async with self.objects.lock(cluster):
+            if options.if_generation is not None:
+                require_generation(spec.key, await self.catalog.get(spec.key), options.if_generation)
+            survey = await self.surveyor.survey(spec, cluster, request)
+            if faults := list(stack_faults(survey, adopt=options.adopt)):
+                raise InvalidError(faults)
+            plan = await self._plan(survey, options)
+            async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
+                stored = await (self.catalog.require(spec.key) if plan.change == "unchanged" else store(survey.spec))
+        return ChangeView(plan.key, plan.change, stored.generation, plan.changed, plan.fields, stack=plan.stack)
+
+    async def _plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
+        spec, stored = survey.spec, await self.catalog.get(survey.spec.key)
+        before = None if stored is None or stored.removed else stored
+        same = _same_deploy(before, spec, options)
+        reasons = await self.redeploy_reasons(same) if same else ()
+        is_new = same is None or bool(reasons)
+        # Without a reason to deploy, the tags have just been found unchanged.
+        resolve = options.resolve or (is_new and spec.resolve_image == "always")
+        try:
+            services = await self.services.plan(survey, resolve=resolve)
+        except UnavailableError as error:
+            survey = replace(survey, manager=None, services={}, unreachable=str(error))
+            services = await self.services.plan(survey, resolve=False)
+        objects = await self._object_plans(survey, is_new=is_new)
+        parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
+        notes = [*reasons, *_notes(survey, before)]
+        if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
+            is_new = current_deploy(before).succeeded
+            notes += [] if is_new else [f"generation {before.generation} is still being deployed"]
+        view = StackPlanView(services, objects, totals(services), tuple(notes))
+        if before is None or not is_new:
+            return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
+        own = tuple(one for one in fields(before.spec, to_json(spec)) if _OWN_FIELD.match(one.field))
+        return PlanView(str(spec.key), "configured", changed=tuple(map(explain_field, own)), fields=own, stack=view)
+
+    async def _object_plans(self, survey: Survey, *, is_new: bool) -> tuple[ObjectPlanView, ...]:
+        """A new revision may push the oldest one out of the history, and so release its versions."""
+        before = survey.before
+        revision = Revision(before.generation + 1 if before else 1, "", 0.0, to_json(survey.spec))
+        history = before.history if before and not is_new else await self.catalog.extended_history(before, revision)
+        return tuple(object_plans(survey, contents_of(history), await self.objects.other_revisions(survey.spec.key)))
+
+
+def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOptions) -> StackSpec | None:
+    """Return the stored spec if the request repeats it.
+
+    After a successful deploy, --prune and --adopt count only if the plan finds something to prune or adopt.
+    """
+    if before is None or before.fault or options.resolve:
+        return None
+    stored = stack_of(before.spec)
+    if current_deploy(before).succeeded:
+        spec = replace(spec, prune=stored.prune)
+    elif options.adopt and not before.adopt:
+        return None
+    return stored if to_json(spec) == before.spec else None
+
+
+def _notes(survey: Survey, before: SpecDocument | None) -> list[str]:
+    notes = list(engine_stacks.notes(survey.workloads)) if survey.cluster.kind in CONTAINERS else []
+    if survey.unreachable:
+        notes.append(f"not compared with the cluster, and the deploy waits for it: {survey.unreachable}")
+    if before and before.paused and not before.paused.automatic:
+        notes.append(f"the stack is paused: services change after `skep stack resume {survey.spec.name}`")
+    return notes

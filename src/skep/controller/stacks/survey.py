@@ -1,0 +1,128 @@
+"""Reads everything that admission and the plan need to know about a stack and its cluster. Changes nothing."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from skep.controller.clusters import ClusterRegistry, Topology, unplaced
+from skep.controller.engines import StaticClusters
+from skep.controller.repository import SpecCatalog
+from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
+from skep.controller.stacks.workloads import workloads_of
+from skep.controller.workloads import CONTAINERS
+from skep.model.engine import ClusterKind, ClusterSnapshot, Service
+from skep.model.errors import NotReadyError, RefusedError, UnavailableError
+from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.stack import NAMESPACE_LABEL
+from skep.planner.docker_limits import endpoint_refusal
+from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
+from skep.planner.stack_objects import Inventory
+from skep.ports import Engine, ObjectDriver
+from skep.specs.canonical import to_json
+from skep.store.documents import SpecDocument
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """A stack in a request, and the current state around it.
+
+    spec, workloads: they refer to the chosen versions of configs and secrets.
+    before: the stored or freed stack.
+    stored: the workloads on all clusters, by name. `local` names those on this cluster.
+    neighbours: the request's other specs for this cluster.
+    manager, services: set only on a reachable Swarm.
+    unreachable: the reason why the inventory and the services are unknown, if they are.
+    """
+
+    spec: StackSpec
+    controller: str
+    cluster: ClusterSnapshot
+    before: SpecDocument | None
+    stored: Mapping[str, SpecDocument]
+    local: frozenset[str]
+    neighbours: Sequence[Spec]
+    inventory: Inventory
+    workloads: Sequence[WorkloadSpec] = ()
+    driver: ObjectDriver | None = None
+    manager: Engine | None = None
+    services: Mapping[str, Service] = field(default_factory=dict)
+    unreachable: str = ""
+
+    def own_workload(self, name: str) -> SpecDocument | None:
+        """The stack's workload of this name, unless it is being deleted."""
+        found = self.stored.get(name)
+        return found if found and found.owner and found.owner.stack == self.spec.name and not found.removed else None
+
+    def orphans(self) -> list[str]:
+        """The names of the stack's services that are in no file."""
+        unmanaged = {
+            name
+            for name, service in self.services.items()
+            if service.labels.get(NAMESPACE_LABEL) == self.spec.name
+            and service.labels.get(CONTROLLER_LABEL, self.controller) == self.controller
+            and service.labels.get(WORKLOAD_LABEL, name) not in self.stored
+        }
+        return sorted({*filter(self.own_workload, self.stored), *unmanaged} - {one.name for one in self.workloads})
+
+
+@dataclass(frozen=True, slots=True)
+class Surveyor:
+    """Surveys the stacks of requests. `request` always holds all specs that are applied together."""
+
+    catalog: SpecCatalog
+    topology: Topology
+    clusters: ClusterRegistry
+    static: StaticClusters
+    objects: StackObjects
+    controller: str
+
+    async def locate(self, spec: StackSpec, request: Sequence[Spec]) -> str:
+        """Return the stack's cluster. Raises RefusedError if there is none, or if the stack runs on another one."""
+        world = await self._world(request)
+        cluster = next(place.cluster for place in self.topology.places(world) if place.key == spec.key)
+        if spec.cluster not in ("", cluster):
+            raise RefusedError(
+                f"cannot move stack {spec.name} from cluster {cluster} to {spec.cluster}. Remove the stack and wait "
+                "until it is gone, or use another stack name"
+            )
+        names = self.topology.names(world)
+        if not cluster and names:
+            raise RefusedError(f"there are several clusters ({', '.join(names)}). Choose one with --cluster")
+        if why := unplaced(cluster, names):
+            raise RefusedError(why)
+        return cluster
+
+    async def _world(self, request: Sequence[Spec]) -> list[SpecDocument]:
+        sent = {spec.key: SpecDocument(spec.key, "", 0, False, to_json(spec), ()) for spec in request}
+        return list(({document.key: document for document in await self.catalog.list()} | sent).values())
+
+    async def survey(self, spec: StackSpec, cluster: str, request: Sequence[Spec]) -> Survey:
+        """Raises RefusedError if the cluster's endpoints cannot run anything."""
+        formed = ClusterSnapshot(cluster, ClusterKind.SWARM, ())
+        snapshot = await self.static.sight(cluster) if self.static.has(cluster) else formed
+        if why := endpoint_refusal(snapshot.kind, cluster, snapshot.engines):
+            raise RefusedError(why)
+        local = {place.key for place in self.topology.places(await self._world(request)) if place.cluster == cluster}
+        survey = Survey(
+            spec,
+            self.controller,
+            snapshot,
+            before=await self.catalog.before(spec.key),
+            stored={document.key.name: document for document in await self.catalog.list(Kind.WORKLOAD)},
+            local=frozenset(key.name for key in local if key.kind is Kind.WORKLOAD),
+            neighbours=[other for other in request if other.key != spec.key and other.key in local],
+            inventory=Inventory(spec.name),
+        )
+        try:
+            async with self.objects.driver(cluster, spec.name) as driver:
+                manager = None if snapshot.kind in CONTAINERS else await self.clusters.manager(cluster)
+                services = {service.name: service for service in await manager.services()} if manager else {}
+                inventory = await take_inventory(driver, spec.name)
+                live = replace(survey, inventory=inventory, driver=driver, manager=manager, services=services)
+                return await self._with_versions(live)
+        except (NotReadyError, UnavailableError) as error:
+            return await self._with_versions(replace(survey, unreachable=str(error)))
+
+    async def _with_versions(self, survey: Survey) -> Survey:
+        history = contents_of(survey.before.history) if survey.before else []
+        spec = await self.objects.with_versions(survey.spec, history, survey.driver, survey.inventory)
+        return replace(survey, spec=spec, workloads=workloads_of(spec, survey.cluster.name))
