@@ -15,7 +15,7 @@ from skep.ports import Attach, Clock, RunsCommands, can
 STARTED, ENDED = "ExecStarted", "ExecEnded"
 
 SESSIONS_MAX = 128
-"""Open sessions. Each takes up to three file descriptors, and the reconciler needs the rest of the usual 1024."""
+"""Open sessions. Each takes up to three file descriptors, and some hosts allow a process only 1024."""
 
 
 class ExecSessions:

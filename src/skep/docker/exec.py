@@ -1,7 +1,6 @@
 """Runs a command in a container, as `docker exec` does. Implements ports.Process."""
 
 import asyncio
-import struct
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
 from urllib.parse import quote
@@ -9,13 +8,11 @@ from urllib.parse import quote
 import msgspec
 
 from skep.docker.connection import Connection, Lane
+from skep.docker.logs import FRAME_HEADER
 from skep.docker.raw_stream import RawStream
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
 from skep.model.exec import CANNOT_RUN, KILLED, NOT_FOUND, STDERR, STDOUT, ExecRequest, ExecResult
 from skep.model.json import JsonObject
-
-_HEADER = struct.Struct(">BxxxL")
-"""Without a terminal, each piece of output starts with its stream and its length."""
 
 CTRL_D = b"\x04"
 
@@ -103,10 +100,10 @@ class DockerProcess:
     async def _read_frame(self) -> bytes:
         """Return the next bytes of the current frame, so that a frame of any length needs little memory."""
         header = b""
-        while not self._frame_left and (data := await self._stream.read(_HEADER.size - len(header))):
+        while not self._frame_left and (data := await self._stream.read(FRAME_HEADER.size - len(header))):
             header += data
-            if len(header) == _HEADER.size:
-                channel, self._frame_left = _HEADER.unpack(header)
+            if len(header) == FRAME_HEADER.size:
+                channel, self._frame_left = FRAME_HEADER.unpack(header)
                 self._channel, header = STDOUT if channel <= STDOUT else STDERR, b""
         data = await self._stream.read(self._frame_left) if self._frame_left else b""
         if not data and (header or self._frame_left):

@@ -16,8 +16,8 @@ from skep.model.logs import SECOND_NS, LogLine, LogOptions
 LINE_BYTES_MAX = MIB
 """Longer lines are split, so that a program that writes no line breaks cannot exhaust the memory."""
 
-_HEADER = struct.Struct(">BxxxI")
-"""The stream and the size of a frame."""
+FRAME_HEADER = struct.Struct(">BxxxI")
+"""Without a terminal, each frame of output starts with its stream and its size."""
 _STDERR, _ENGINE_ERROR = 2, 3
 
 _TIMESTAMP = re.compile(rb"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.(\d{9})(Z|[+-]\d\d:\d\d) ")
@@ -96,9 +96,9 @@ class LogDecoder:
 
     def _framed_entries(self) -> Iterator[tuple[bool, bytes]]:
         data, start = self._buffer, 0
-        while start + _HEADER.size <= len(data):
-            stream, size = _HEADER.unpack_from(data, start)
-            end = start + _HEADER.size + size
+        while start + FRAME_HEADER.size <= len(data):
+            stream, size = FRAME_HEADER.unpack_from(data, start)
+            end = start + FRAME_HEADER.size + size
             if end > len(data):
                 break
             if stream == _ENGINE_ERROR:
