@@ -307,6 +307,9 @@ def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
         return (False, "ServiceFailed", failure) if failure else (True, "Repairing", "")
     if facts.paused:
         return False, "Paused", f"generation {facts.generation} is paused {facts.paused}"
+    for one in facts.services:
+        if one.view and one.view.paused and not one.view.converged and one.generation == facts.generation:
+            return False, "Paused", f"service {one.name} is paused {one.view.paused}"
     return True, "RollingBack" if facts.restores else "Updating", ""
 
 

@@ -1,0 +1,408 @@
+"""The life of a stack on a simulated Swarm: order, pruning, failures, rollbacks, deletion and crashes."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Any
+
+import pytest
+
+from skep.controller.control_plane import ControlPlane
+from skep.model.errors import InvalidError, RefusedError, SkepError
+from skep.model.json import list_at, value_at
+from skep.model.spec import Key, Kind
+from skep.model.stack import Dependency, StackService
+from skep.model.views import KeyView
+from skep.planner.service_spec import image_of
+from skep.specs.parse import SourceFile
+from tests.fakes.kernel import Faults
+from tests.fakes.swarm import SimSwarm
+from tests.sim.controller import Life, managers, simulation, texts, workload
+from tests.sim.loop import run
+from tests.sim.seeds import batches
+from tests.sim.stack_files import SHOP, request, service, shop, with_config
+from tests.sim.test_restored_backups import backup
+
+WEB = Key(Kind.WORKLOAD, "shop_web")
+HEALTHY_DB, MIGRATED = Dependency("db", "healthy"), Dependency("migrate", "completed")
+MISSING = "missing:1"
+
+
+class Shop:
+    """A Swarm of one node, and the controller that runs the stack `shop` on it."""
+
+    life: Life
+
+    def __init__(self, seed: int) -> None:
+        self.sim = simulation(seed)
+
+    @property
+    def core(self) -> ControlPlane:
+        return self.life.core
+
+    @property
+    def swarm(self) -> SimSwarm:
+        return self.sim.world.swarms()[0]
+
+    async def start(self) -> None:
+        self.life = self.sim.begin()
+        self.sim.core = self.core
+        await self.life.ready()
+
+    async def restart(self) -> None:
+        await self.life.kill()
+        await self.start()
+
+    async def send(self, *services: StackService, **options: Any) -> str:
+        [change] = await self.core.apply(request(shop(*services, **options)), "ann")
+        return change.change
+
+    async def deploy(self, *services: StackService, **options: Any) -> str:
+        change = await self.send(*services, **options)
+        await self.sim.converged(300)
+        return change
+
+    async def view(self) -> KeyView:
+        return await self.core.view(SHOP)
+
+    async def message(self, reason: str) -> str:
+        """Wait until the stack has a condition with this reason, and return its message."""
+
+        def messages(views: tuple[KeyView, ...]) -> list[str]:
+            stacks = [v for v in views if v.kind == "stack" and v.observed_generation == v.generation]
+            return [c.message for view in stacks for c in view.conditions if c.reason == reason]
+
+        await self.sim.until(lambda views: bool(messages(views)), 300)
+        return messages(await self.sim.views())[0]
+
+    async def problems(self) -> list[tuple[str, str]]:
+        await self.sim.clock.sleep(2)
+        return sorted((problem.name, problem.reason) for problem in await self.core.problems())
+
+    def images(self) -> dict[str, str]:
+        return {one.name.removeprefix("shop_"): image_of(one.spec) for one in self.swarm.services.listed()}
+
+    def tasks(self) -> set[str]:
+        return {task.id for task in self.swarm.services.tasks() if task.runs}
+
+    def site(self) -> bytes:
+        [web] = [one for one in self.swarm.services.listed() if one.name == "shop_web"]
+        [mounted] = list_at(web.spec, "TaskTemplate", "ContainerSpec", "Configs")
+        return self.swarm.objects.contents[str(value_at(mounted, "ConfigID"))]
+
+
+Scenario = Callable[[Shop], Awaitable[None]]
+
+
+def play(steps: Scenario, seed: int = 1, *, overview: bool = True) -> None:
+    async def main() -> None:
+        it = Shop(seed)
+        it.sim.overview = overview
+        await it.start()
+        try:
+            await it.sim.apply(managers(1))
+            await it.sim.converged(60)
+            await steps(it)
+        finally:
+            await it.life.kill()
+        assert it.sim.world.violations == []
+
+    run(main, 7200)
+
+
+def scenario(steps: Scenario) -> Callable[[], None]:
+    return lambda: play(steps)
+
+
+@scenario
+async def test_services_are_deployed_in_the_order_of_their_dependencies(it: Shop) -> None:
+    await it.send(service("db"), service("migrate", "web:1", HEALTHY_DB, job=True), service("web", "web:1", MIGRATED))
+    await it.sim.until(lambda _: bool(it.images()), 30)
+    assert (await it.view()).waiting == ("migrate waits for db to be healthy", "web waits for migrate to complete")
+    await it.sim.clock.sleep(40)
+    assert set(it.images()) == {"db", "migrate"}
+    it.swarm.services.end("shop_migrate", 1, 0)
+    await it.sim.converged(60)
+    assert [row.life for row in (await it.view()).members] == ["ready", "completed", "ready"]
+    events = [(e.reason, e.message) for e in await it.core.events(0, 0, str(SHOP)) if e.reason.startswith("Deploy")]
+    assert events == [
+        *(("Deploying", f"generation 1: {name}") for name in ("db", "migrate", "web")),
+        ("Deployed", "generation 1: all services are ready"),
+    ]
+    assert await it.problems() == []
+    assert {one.stack for one in (await it.core.overview()).services} == {"shop"}
+
+
+@scenario
+async def test_a_failed_dependency_ends_the_deploy_and_deploying_again_retries(it: Shop) -> None:
+    services = service("migrate", job=True), service("web", "web:1", MIGRATED)
+    for code in (3, 0):
+        assert await it.send(*services) != "unchanged"
+        await it.sim.until(lambda _: it.sim.world.running("shop_migrate") == 1, 60)
+        await it.sim.clock.sleep(20)
+        it.swarm.services.end("shop_migrate", 1, code)
+        if code:
+            message = await it.message("DeployFailed")
+            assert message.startswith("service migrate: ")
+            assert "exit (3)" in message
+            assert set(it.images()) == {"migrate"}
+            assert ("shop", "DeployFailed") in await it.problems()
+    await it.sim.converged(60)
+    assert it.sim.world.running("shop_web") == 1
+
+
+@scenario
+async def test_a_failed_service_is_one_problem_whose_command_names_the_stack(it: Shop) -> None:
+    await it.deploy(service("web"))
+    await it.send(service("web", MISSING))
+    assert "No such image" in await it.message("DeployFailed")
+    assert await it.problems() == [("shop_web", "RevisionFailed")]
+    assert (await it.core.problems())[0].command == "skep stack rollback shop"
+    await it.core.rollback(SHOP, None, "ann")
+    await it.sim.converged(120)
+    assert it.images() == {"web": "web:1"}
+
+
+@scenario
+async def test_an_unchanged_file_deploys_again_only_after_scaling_or_a_moved_tag(it: Shop) -> None:
+    it.sim.world.registry["web:1"] = "sha256:a"
+    await it.deploy(service("web"))
+    assert await it.deploy(service("web")) == "unchanged"
+    await it.core.scale(WEB, 3, "ann")
+    await it.sim.clock.sleep(70)
+    assert it.sim.world.running("shop_web") == 3
+    assert await it.deploy(service("web")) == "configured"
+    assert it.sim.world.running("shop_web") == 1
+    it.sim.world.registry["web:1"] = "sha256:b"
+    assert await it.deploy(service("web")) == "configured"
+    assert it.images() == {"web": "web:1@sha256:b"}
+    assert (await it.core.history(SHOP))[0].changed == ("web.Image sha256:a -> sha256:b",)
+    await it.core.rollback(SHOP, None, "ann")
+    await it.sim.converged(120)
+    assert it.images() == {"web": "web:1@sha256:a"}
+
+
+@scenario
+async def test_services_that_left_the_file_run_until_a_deploy_prunes_them(it: Shop) -> None:
+    await it.deploy(service("db"), service("web"))
+    it.swarm.services.create(service("stray").body)
+    await it.deploy(service("web"))
+    assert "db, shop_stray" in await it.message("Orphaned")
+    assert set(it.images()) == {"db", "stray", "web"}
+    assert await it.problems() == [("shop", "Orphaned")]
+    await it.deploy(service("web"), prune=True)
+    assert set(it.images()) == {"web"}
+    it.swarm.services.create(service("later").body)
+    assert "shop_later" in await it.message("Orphaned")
+    await it.deploy(service("web"), prune=True)
+    assert set(it.images()) == {"web"}
+
+
+@scenario
+async def test_a_rollback_restores_digests_and_configs_and_removes_only_newer_services(it: Shop) -> None:
+    it.sim.world.registry["web:1"] = "sha256:a"
+    await it.deploy(service("old", "web:2"))
+    await it.deploy(with_config("web"), site=b"one")
+    it.sim.world.registry["web:1"] = "sha256:b"
+    await it.deploy(with_config("web"), service("new"), site=b"two")
+    await it.deploy(with_config("web", "web:2"), service("new"), site=b"three")
+    assert it.site() == b"three"
+    await it.restart()
+    await it.core.rollback(SHOP, 2, "ann")
+    await it.core.retry(SHOP, "ann")
+    await it.sim.converged(120)
+    assert (it.images(), it.site()) == ({"old": "web:2", "web": "web:1@sha256:a"}, b"one")
+
+
+@scenario
+async def test_a_failed_rollback_is_not_rolled_back(it: Shop) -> None:
+    await it.deploy(service("web"), rollback_on_failure=True)
+    it.sim.world.mark_bad("web:1")
+    await it.send(service("web", MISSING), rollback_on_failure=True)
+    assert (await it.message("RollFailed")).startswith("generation 2 failed: service web: ")
+    await it.message("DeployFailed")
+    await it.sim.clock.sleep(60)
+    assert (await it.view()).generation == 3
+
+
+@scenario
+async def test_deploying_again_takes_back_the_services_of_another_tool(it: Shop) -> None:
+    await it.deploy(service("db"), service("web"), rollback_on_failure=True)
+    for live in it.swarm.services.listed():
+        it.swarm.services.update(live.name, live.version, service(live.name.removeprefix("shop_"), "web:2").body)
+    await it.sim.clock.sleep(40)
+    assert "db, web" in await it.message("DeployedElsewhere")
+    assert await it.problems() == [("shop", "DeployedElsewhere")]
+    assert set(it.images().values()) == {"web:2"}
+    await it.deploy(service("db"), service("web"), rollback_on_failure=True)
+    assert set(it.images().values()) == {"web:1"}
+
+
+@scenario
+async def test_a_paused_stack_deploys_nothing_until_it_is_resumed(it: Shop) -> None:
+    await it.send(service("db"), service("web", "web:1", HEALTHY_DB))
+    await it.sim.until(lambda _: bool(it.images()), 30)
+    await it.core.pause(SHOP, "ann", "lunch")
+    await it.sim.clock.sleep(30)
+    assert await it.message("Paused") == "generation 1 is paused by ann: lunch"
+    assert set(it.images()) == {"db"}
+    await it.core.resume(SHOP, "ann")
+    await it.sim.converged(60)
+    assert not any(view.paused for view in await it.sim.views())
+
+
+@scenario
+async def test_a_stack_s_workload_refuses_direct_changes(it: Shop) -> None:
+    await it.deploy(service("web"))
+    files = [SourceFile("web.yml", texts([workload("shop_web")]))]
+    commands: list[tuple[Awaitable[object], str]] = [
+        (it.core.apply(files, "ann"), "skep stack deploy -c FILE shop"),
+        (it.core.plan(files), "skep stack deploy -c FILE shop"),
+        (it.core.delete(files, "ann", False), "--prune"),
+        (it.core.remove(WEB, "ann", False), "skep stack rm shop"),
+        (it.core.rollback(WEB, None, "ann"), "skep stack rollback shop"),
+        (it.core.free(WEB, "ann"), "skep stack free shop"),
+        (it.core.scale(SHOP, 2, "ann"), "skep workload scale shop_SERVICE"),
+        (it.core.rollback(SHOP, None, "ann"), "no earlier successful deploy"),
+    ]
+    for command, advice in commands:
+        with pytest.raises(RefusedError, match=advice):
+            await command
+    with pytest.raises(InvalidError, match="Count"):
+        await it.core.scale(WEB, 10**6, "ann")
+
+
+@scenario
+async def test_deleting_a_cluster_needs_cascade_and_takes_its_stacks_along(it: Shop) -> None:
+    await it.deploy(with_config("web"), site=b"one")
+    group = Key(Kind.GROUP, "managers")
+    with pytest.raises(RefusedError, match=r"still used by stack/shop\. "):
+        await it.core.remove(group, "ann", False)
+    it.sim.ending.add("managers")
+    await it.core.remove(group, "ann", True)
+    await it.sim.until(lambda views: not views, 120)
+
+
+@scenario
+async def test_a_stack_can_be_deployed_again_while_it_is_being_deleted(it: Shop) -> None:
+    await it.deploy(service("db"), with_config("web"), site=b"one")
+    await it.core.remove(SHOP, "ann", False)
+    await it.sim.clock.sleep(0.3)
+    assert await it.deploy(with_config("web"), site=b"two") == "created"
+    assert (set(it.images()), it.site()) == ({"web"}, b"two")
+    with pytest.raises(RefusedError, match="no earlier successful deploy"):
+        await it.core.rollback(SHOP, None, "ann")
+
+
+@pytest.mark.parametrize("during_deploy", [False, True])
+def test_a_restored_backup_changes_nothing_until_the_next_deploy(during_deploy: bool) -> None:
+    async def steps(it: Shop) -> None:
+        await (it.send if during_deploy else it.deploy)(with_config("web"), site=b"one", prune=True)
+        copy = await backup(it.sim)
+        await it.sim.converged(60)
+        newer = with_config("web", "web:2"), service("new")
+        await it.deploy(*newer, site=b"two")
+        before = it.tasks(), set(it.swarm.objects.all)
+        it.sim.store = copy
+        await it.restart()
+        await it.sim.clock.sleep(100)
+        assert (it.tasks(), set(it.swarm.objects.all)) == before
+        assert not (await it.view()).converged
+        await it.deploy(*newer, site=b"two")
+        assert it.tasks() == before[0]
+
+    play(steps)
+
+
+# --- Crashes and faults
+
+
+async def until_crash(it: Shop, act: int, command: Awaitable[object]) -> None:
+    """Kill the controller just before its nth write or engine call from now, and start another one."""
+    it.life.gate.crash_in(act)
+    task = asyncio.ensure_future(command)
+    with suppress(TimeoutError):
+        await asyncio.wait_for(it.life.gate.dead.wait(), 100)
+    await it.restart()
+    with suppress(asyncio.CancelledError):
+        await task
+
+
+def acts(count: int, *quick: int) -> list[object]:
+    return [act if act in quick else pytest.param(act, marks=pytest.mark.slow) for act in range(2, count)]
+
+
+GOOD = (service("db"), service("old"), with_config("web", "web:1", HEALTHY_DB))
+BROKEN = (service("db", "web:2"), service("new"), with_config("web", MISSING, HEALTHY_DB))
+
+
+async def assert_rolled_back_once(it: Shop) -> None:
+    assert "generation 2 failed: service " in await it.message("RollFailed")
+    await it.sim.converged(600)
+    assert (it.images(), it.site()) == (dict.fromkeys(("db", "old", "web"), "web:1"), b"one")
+    assert [revision.automatic for revision in await it.core.history(SHOP)] == [True, False, False]
+
+
+@pytest.mark.parametrize("act", acts(130, 4, 45, 65))
+def test_a_failed_deploy_is_rolled_back_once_despite_a_crash(act: int) -> None:
+    async def steps(it: Shop) -> None:
+        await it.deploy(*GOOD, site=b"one")
+        await it.send(*BROKEN, site=b"two", prune=True, rollback_on_failure=True)
+        await until_crash(it, act, asyncio.sleep(0))
+        await assert_rolled_back_once(it)
+
+    play(steps, overview=False)
+
+
+@pytest.mark.parametrize("act", acts(50, 3))
+def test_a_deletion_removes_services_and_objects_despite_a_crash(act: int) -> None:
+    async def steps(it: Shop) -> None:
+        await it.deploy(*GOOD, site=b"one")
+        it.swarm.services.create(service("stray").body)
+        await until_crash(it, act, it.core.remove(SHOP, "ann", False))
+        await it.sim.until(lambda views: len(views) == 1, 120)
+        assert (it.images(), it.swarm.objects.all) == ({}, {})
+        assert [one.key for one in await it.sim.store.list("") if "shop" in one.key] == []
+
+    play(steps, overview=False)
+
+
+@pytest.mark.parametrize("act", acts(30, 6, 29)[1:])
+def test_a_freed_stack_keeps_running_and_can_be_deployed_again_despite_a_crash(act: int) -> None:
+    async def steps(it: Shop) -> None:
+        await it.deploy(*GOOD, site=b"one")
+        await it.sim.clock.sleep(5)
+        tasks = it.tasks()
+        await until_crash(it, act, it.core.free(SHOP, "ann"))
+        assert [view.key for view in await it.sim.views()] == ["group/managers"]
+        await it.deploy(*GOOD, site=b"one")
+        assert it.tasks() == tasks
+
+    play(steps, overview=False)
+
+
+@pytest.mark.parametrize("seed", batches(30, 1, 2))
+def test_a_stack_converges_after_faults_and_restarts(seed: int) -> None:
+    async def steps(it: Shop) -> None:
+        await it.deploy(*GOOD, site=b"one")
+        it.sim.world.kernel.faults = Faults(refuse=0.1, lose=0.1, slow=0.05, silent=0.05)
+        commands: list[Callable[[], Awaitable[object]]] = [
+            lambda: it.send(*BROKEN, site=b"two", prune=True, rollback_on_failure=True),
+            lambda: it.send(*GOOD, site=b"three"),
+            lambda: it.core.rollback(SHOP, None, "ann"),
+            lambda: it.core.scale(WEB, 2, "ann"),
+            lambda: it.core.remove(SHOP, "ann", False),
+            lambda: it.core.free(SHOP, "ann"),
+            it.restart,
+        ]
+        for _ in range(8):
+            with suppress(SkepError):
+                await it.sim.random.choice(commands)()
+            await it.sim.clock.sleep(it.sim.random.choice((0, 0.2, 3, 20)))
+        it.sim.world.calm()
+        await it.sim.clock.sleep(30)
+        await it.deploy(*GOOD, site=b"last", prune=True)
+        assert (it.images(), it.site()) == (dict.fromkeys(("db", "old", "web"), "web:1"), b"last")
+        assert len(it.tasks()) == 3
+
+    play(steps, seed, overview=False)
