@@ -30,6 +30,7 @@ from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters, kind_of
 from skep.controller.event_watch import Wakeups
 from skep.controller.node_engines import NodeAccess
+from skep.controller.stacks.cluster import remove_all_objects
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import NodeImages, build_example_image
 from skep.docker.registry_auth import Logins
@@ -315,8 +316,11 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
         engines = _engines(settings)
         stack.push_async_callback(engines.close)
         workloads = await remove_workloads(settings.clusters, engines, settings.controller)
+        clock = SystemClock()
+        static = StaticClusters(settings.clusters, engines, clock, lambda name: None)
+        objects = await remove_all_objects(store, static, engines, clock)
         files = await FileInstances(_files(settings)).remove_everything()
-        removed = (*workloads, *await _remove_machines(settings, engines), *files)
+        removed = (*workloads, *objects, *await _remove_machines(settings, engines), *files)
         for document in await store.list(""):
             await store.delete(document.key)
     return removed

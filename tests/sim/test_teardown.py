@@ -2,11 +2,14 @@
 
 import pytest
 
+from skep.controller.engines import StaticClusters
+from skep.controller.stacks.cluster import remove_all_objects
 from skep.daemon import remove_workloads
 from skep.model.engine import StaticCluster
 from skep.model.errors import UnavailableError
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run
+from tests.sim.stack_files import request, service, shop, with_config
 from tests.sim.test_clusters import found
 
 FARM = StaticCluster("farm", ("sim://e1", "sim://e2"))
@@ -51,5 +54,21 @@ def test_nothing_is_removed_while_an_engine_does_not_answer() -> None:
         with pytest.raises(UnavailableError, match="nothing was removed, because an engine in the settings is"):
             await remove_workloads(sim.static, sim.world.engines, "skep")
         assert len(sim.world.alone["e1"].containers) == 4
+
+    run(main)
+
+
+def test_the_objects_of_stacks_go_unless_another_service_uses_them() -> None:
+    async def main() -> None:
+        sim = await farmed()
+        async with sim.running() as core:
+            await core.apply(request(shop(with_config("web"), site=b"one", cluster="prod")), "ann")
+            await sim.converged(60)
+        [swarm], engines = sim.world.swarms(), sim.world.engines
+        swarm.services.create(service("other").body)
+        await remove_workloads(sim.static, engines, "skep")
+        static = StaticClusters(sim.static, engines, sim.clock, lambda name: None)
+        assert await remove_all_objects(sim.store, static, engines, sim.clock) == ("config shop_site on cluster prod",)
+        assert list(swarm.objects.all) == [("network", "shop_default")]
 
     run(main)

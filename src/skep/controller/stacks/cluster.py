@@ -1,20 +1,24 @@
-"""The calls that a stack's reconciler makes to its cluster. The services' own calls are made by their workloads."""
+"""Prepares a stack's cluster for its workloads, and cleans up after them."""
 
 from contextlib import suppress
 
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.engines import StaticClusters
-from skep.controller.repository import SpecCatalog
+from skep.controller.repository import RecordRepository, SpecCatalog
 from skep.controller.stacks.history import stack_of
-from skep.controller.stacks.objects import StackObjects
+from skep.controller.stacks.object_drivers import ObjectDrivers
+from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.workloads import CONTAINERS
 from skep.model.engine import Service
-from skep.model.errors import NotFoundError, NotReadyError, UnavailableError
+from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
+from skep.model.stack_objects import ClusterObject
 from skep.model.state import Record, Role
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stack_deploy import ClusterFacts
+from skep.planner.stack_objects import owned
+from skep.ports import Clock, Engines, ObjectDriver, Store
 from skep.store.documents import SpecDocument
 
 
@@ -103,3 +107,37 @@ class StackClusters:
         if managers:
             return all(place.removed for place in managers)
         return cluster not in self._clusters.standing() and not record.made_static
+
+
+# --- skep down
+
+RELEASE_S = 120
+"""Time allowed for the containers of removed services to stop and release their networks."""
+
+
+async def remove_all_objects(store: Store, static: StaticClusters, engines: Engines, clock: Clock) -> tuple[str, ...]:
+    """Remove the networks, configs and secrets of the stacks on static clusters, while no controller runs.
+
+    Objects that other services still use stay. Returns a description of each removed object.
+    """
+    drivers = ObjectDrivers(ClusterRegistry(store, engines, clock, lambda name: None, static), static)
+    records, removed = RecordRepository(store, clock, term=0), []
+    for document in await SpecCatalog(store, history=0).list(Kind.STACK):
+        stack, cluster = document.key.name, (await records.glance(document.key)).made_in
+        if static.has(cluster):
+            driver = await drivers.of(cluster, stack)
+            inventory = await take_inventory(driver, stack)
+            for found in owned(inventory, contents_of(document.history)):
+                if not inventory.users.get(found.ref):
+                    await _remove_when_released(driver, found, clock)
+                    removed.append(f"{found.kind} {found.name} on cluster {cluster}")
+    return tuple(removed)
+
+
+async def _remove_when_released(driver: ObjectDriver, found: ClusterObject, clock: Clock) -> None:
+    for _ in range(RELEASE_S):
+        with suppress(ConflictError):
+            await driver.remove(found)
+            return
+        await clock.sleep(1)
+    raise ConflictError(f"a container still uses {found.kind} {found.name}. Remove it, and run `skep down` again")
