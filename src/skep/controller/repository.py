@@ -448,6 +448,9 @@ class RecordRepository:
             except (RefusedError, msgspec.MsgspecError) as error:  # affects only this key
                 log.warning("a record can't be read", key=str(key), error=str(error))
         if is_restored:
+            # A stack's deploy may be pending in the backup, although later ones have replaced it since.
+            stacks = await SpecCatalog(self._store, history=0).list(Kind.STACK)
+            self._restored |= {str(stack.key): stack.generation for stack in stacks}
             await self._write_restored()
 
     async def is_restored(self, key: Key, generation: int) -> bool:

@@ -106,6 +106,7 @@ RULES = {
     ),
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
     "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation} stopped", _FIX_RELEASE, _UNDO, ""),
+    "ServiceFailed": Rule(AT_ONCE, "a service has failed", _FIX_AND_RETRY, _RETRY, ""),
     "ObjectMissing": Rule(AT_ONCE, "a network, config or secret is missing", "Fix the error.", next="skep retries"),
     "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
     "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation} failed", _FIX_RELEASE, _UNDO, ""),
@@ -190,7 +191,7 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
     """A failed deploy is a problem of the stack only if it left services undeployed."""
     own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "ObjectMissing", "Held"}
     if view.current < view.desired or any(service.life == "waiting" for service in view.members):
-        own.add("DeployFailed")
+        own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
 
 

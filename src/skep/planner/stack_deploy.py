@@ -305,12 +305,17 @@ def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
     if facts.succeeded:
         failure = _explained(plan.services, _named(plan.services, ServiceState.FAILED))
         return (False, "ServiceFailed", failure) if failure else (True, "Repairing", "")
+    if pause := next(_pauses(facts), ""):
+        return False, "Paused", pause
+    return True, "RollingBack" if facts.restores else "Updating", ""
+
+
+def _pauses(facts: StackFacts) -> Iterator[str]:
     if facts.paused:
-        return False, "Paused", f"generation {facts.generation} is paused {facts.paused}"
+        yield f"generation {facts.generation} is paused {facts.paused}"
     for one in facts.services:
         if one.view and one.view.paused and not one.view.converged and one.generation == facts.generation:
-            return False, "Paused", f"service {one.name} is paused {one.view.paused}"
-    return True, "RollingBack" if facts.restores else "Updating", ""
+            yield f"service {one.name} is paused {one.view.paused}"
 
 
 def _dated(condition: Condition, facts: StackFacts, wall_s: float) -> Condition:
