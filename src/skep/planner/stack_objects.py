@@ -32,7 +32,7 @@ class Inventory:
 
     def versions(self, ref: ObjectRef) -> list[ClusterObject]:
         """The existing versions of a config or secret, whoever owns them."""
-        return [one for one in self.objects.values() if _plain(one) == ref]
+        return [one for one in self.objects.values() if ref in (one.ref, _plain(one))]
 
 
 def _plain(found: ClusterObject) -> ObjectRef:
@@ -101,7 +101,7 @@ def new_name(kind: DataKind, data: StackData, inventory: Inventory, stored: Sequ
     earlier = [one.deployed_as for one in stored if one.digest == data.digest and one.deployed_as not in taken]
     if earlier:
         return earlier[0]
-    if not stored and data.name not in taken and not inventory.versions((kind, data.name)):
+    if not stored and not inventory.versions((kind, data.name)):
         return data.name
     taken |= {one.deployed_as for one in stored}
     digest = data.digest
@@ -138,9 +138,9 @@ def leftovers(
     in_files = declared(history[0])
     kept = {(kind, data.deployed_as) for contents in (*history, *others) for kind, data in data_of(contents)}
     for found in owned(inventory, history):
-        users, is_declared = sorted(inventory.users.get(found.ref, ())), _plain(found) in in_files
+        users = sorted(inventory.users.get(found.ref, ()))
         view = ObjectPlanView(found.kind, found.name, "removed", found.name)
-        if is_declared:
+        if {found.ref, _plain(found)} & in_files:
             if found.kind != "network" and not users and found.ref not in kept:
                 yield replace(view, note="an old version that is no longer needed")
         elif not prune:

@@ -89,10 +89,10 @@ def _name_faults(survey: Survey, adopt: bool) -> Iterator[Fault]:
 
 def _workload_conflict(survey: Survey, name: str, adopt: bool) -> str:
     stored = survey.stored.get(name)
+    if stack := stored.owner.stack if stored and stored.owner and not stored.removed else survey.reserved.get(name):
+        return f"{name} is a service of stack {stack}. Rename the service"
     if stored is None or stored.removed:
         return ""
-    if stored.owner:
-        return f"{name} is a service of stack {stored.owner.stack}. Rename the service"
     if name not in survey.local:
         return f"workload {name} already exists on another cluster. Delete it, or rename the service"
     return "" if adopt else f"workload {name} already exists. Delete it, or use --adopt to move it into the stack"

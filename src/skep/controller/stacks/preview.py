@@ -198,7 +198,10 @@ def totals(services: Sequence[ServicePlanView]) -> StackTotalsView:
 
 
 def object_plans(
-    survey: Survey, history: Sequence[StackContents], others: Sequence[StackContents]
+    survey: Survey,
+    services: Sequence[ServicePlanView],
+    history: Sequence[StackContents],
+    others: Sequence[StackContents],
 ) -> Iterator[ObjectPlanView]:
     """The objects in the files, and then the others. `history` holds the revisions that are kept after the deploy."""
     contents, inventory = survey.spec.contents, survey.inventory
@@ -211,12 +214,19 @@ def object_plans(
     in_use: set[ObjectRef] = {(kind, data.deployed_as) for kind, data in data_of(last)}
     in_use |= {ref for name in names & survey.services.keys() for ref in references(survey.services[name].spec)}
     yield from (data_change(kind, data, inventory, in_use) for kind, data in data_of(contents))
-    pruned = set(survey.orphans() if survey.spec.prune else ())
-    users = {
-        ref: set(users) - pruned - (names if ref[0] == "network" or not survey.manager else set())
-        for ref, users in inventory.users.items()
-    }
+    users = _users_after(survey, services)
     yield from leftovers(replace(inventory, users=users), history, others, prune=survey.spec.prune)
+
+
+def _users_after(survey: Survey, services: Sequence[ServicePlanView]) -> dict[ObjectRef, set[str]]:
+    """The services that still need each object afterwards. An update turns the live spec into the previous one."""
+    changed = {one.name for one in services if one.change in ("configured", "adopted", "removed")}
+    users = {ref: set(names) - changed for ref, names in survey.inventory.users.items()}
+    for name in changed & survey.services.keys() & {one.name for one in survey.workloads}:
+        for ref in references(survey.services[name].spec):
+            if ref[0] != "network":
+                users.setdefault(ref, set()).add(name)
+    return users
 
 
 def _compared_with(last: StackContents, contents: StackContents) -> Iterator[ObjectPlanView]:

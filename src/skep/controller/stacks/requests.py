@@ -89,7 +89,7 @@ class StackRequests:
         except UnavailableError as error:
             survey = replace(survey, manager=None, services={}, unreachable=str(error))
             services = await self.services.plan(survey, resolve=False)
-        objects = await self._object_plans(survey, is_new=is_new)
+        objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
         notes = [*reasons, *_notes(survey, before)]
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
@@ -101,12 +101,15 @@ class StackRequests:
         own = tuple(one for one in fields(before.spec, to_json(spec)) if _OWN_FIELD.match(one.field))
         return PlanView(str(spec.key), "configured", changed=tuple(map(explain_field, own)), fields=own, stack=view)
 
-    async def _object_plans(self, survey: Survey, *, is_new: bool) -> tuple[ObjectPlanView, ...]:
+    async def _object_plans(
+        self, survey: Survey, services: Sequence[ServicePlanView], *, is_new: bool
+    ) -> tuple[ObjectPlanView, ...]:
         """A new revision may push the oldest one out of the history, and so release its versions."""
         before = survey.before
         revision = Revision(before.generation + 1 if before else 1, "", 0.0, to_json(survey.spec))
         history = before.history if before and not is_new else await self.catalog.extended_history(before, revision)
-        return tuple(object_plans(survey, contents_of(history), await self.objects.other_revisions(survey.spec.key)))
+        others = await self.objects.other_revisions(survey.spec.key)
+        return tuple(object_plans(survey, services, contents_of(history), others))
 
 
 def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOptions) -> StackSpec | None:

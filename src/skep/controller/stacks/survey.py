@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.engines import StaticClusters
 from skep.controller.repository import SpecCatalog
+from skep.controller.stacks.history import stack_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.stacks.workloads import workloads_of
 from skep.controller.workloads import CONTAINERS
@@ -28,6 +29,7 @@ class Survey:
     spec, workloads: they refer to the chosen versions of configs and secrets.
     before: the stored or freed stack.
     stored: the workloads on all clusters, by name. `local` names those on this cluster.
+    reserved: the stack that declares each service name, for all other stacks. Its workload may not exist yet.
     neighbours: the request's other specs for this cluster.
     manager, services: set only on a reachable Swarm.
     unreachable: the reason why the inventory and the services are unknown, if they are.
@@ -39,6 +41,7 @@ class Survey:
     before: SpecDocument | None
     stored: Mapping[str, SpecDocument]
     local: frozenset[str]
+    reserved: Mapping[str, str]
     neighbours: Sequence[Spec]
     inventory: Inventory
     workloads: Sequence[WorkloadSpec] = ()
@@ -109,6 +112,12 @@ class Surveyor:
             before=await self.catalog.before(spec.key),
             stored={document.key.name: document for document in await self.catalog.list(Kind.WORKLOAD)},
             local=frozenset(key.name for key in local if key.kind is Kind.WORKLOAD),
+            reserved={
+                f"{other.key.name}_{service.name}": other.key.name
+                for other in await self.catalog.list(Kind.STACK)
+                if other.key != spec.key and not other.removed
+                for service in stack_of(other.spec).contents.services
+            },
             neighbours=[other for other in request if other.key != spec.key and other.key in local],
             inventory=Inventory(spec.name),
         )

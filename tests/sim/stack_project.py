@@ -1,0 +1,134 @@
+"""A stack file with a config and a secret on a simulated Swarm. Every deploy is checked against its plan."""
+
+import json
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Any
+
+from skep.controller.control_plane import ControlPlane
+from skep.model.engine import LIVE
+from skep.model.spec import StackSpec
+from skep.model.stack_objects import ObjectKind
+from skep.model.views import ApplyOptions, PlanView, StackPlanView
+from skep.planner.service_spec import Names
+from skep.planner.stack_objects import data_of
+from skep.planner.stack_service import with_ids
+from skep.specs.compose.host import Host
+from skep.specs.compose.reader import read_stack
+from tests.fakes.swarm import SimSwarm
+from tests.sim.controller import managers, simulation, workers
+from tests.sim.loop import run
+from tests.sim.stack_files import request
+
+SECRET = b"correct-horse-battery"
+
+
+class Project:
+    """Tests edit `file` and `contents`, and then deploy. `change` is the result of the last deploy."""
+
+    def __init__(self, seed: int) -> None:
+        self.sim, self.name, self.change = simulation(seed), "shop", ""
+        self.life = self.sim.begin()
+        self.sim.core = self.life.core
+        self.web: dict[str, Any] = {"image": "web:1", "configs": ["site"], "deploy": {"replicas": 3}}
+        self.db: dict[str, Any] = {"image": "web:1", "secrets": ["key"]}
+        self.file: dict[str, Any] = {
+            "services": {"web": self.web, "db": self.db},
+            "configs": {"site": {"file": "site"}},
+            "secrets": {"key": {"file": "key"}},
+        }
+        self.contents = {"site": b"first", "key": SECRET}
+
+    @property
+    def core(self) -> ControlPlane:
+        return self.life.core
+
+    @property
+    def swarm(self) -> SimSwarm:
+        return self.sim.world.swarms()[0]
+
+    async def restart(self) -> None:
+        await self.life.kill()
+        self.life = self.sim.begin()
+        self.sim.core = self.core
+        await self.life.ready()
+
+    async def form_swarm(self) -> None:
+        await self.sim.apply(managers(), workers(1))
+        await self.sim.converged(300)
+
+    def spec(self, **options: Any) -> StackSpec:
+        files = {**self.contents, ".env": b"", "stack.yml": json.dumps(self.file).encode()}
+        stack = read_stack(["stack.yml"], self.name, Host(lambda path: files[path.removeprefix("/p/")], {}, "/p"))
+        return StackSpec(self.name, stack.contents, **options)
+
+    def names(self, kind: ObjectKind) -> set[str]:
+        return set(self.swarm.objects.ids(kind))
+
+    def tasks(self) -> set[str]:
+        return {task.id for task in self.swarm.services.tasks() if task.desired_state in LIVE}
+
+    def mounted(self, service: str, kind: str) -> tuple[str, str, bytes]:
+        """The name, target and content of a service's only Config or Secret."""
+        [used] = self.swarm.services.named(service).spec["TaskTemplate"]["ContainerSpec"][f"{kind}s"]
+        return used[f"{kind}Name"], used["File"]["Name"], self.swarm.objects.contents[used[f"{kind}ID"]]
+
+    async def send(self, *, adopt: bool = False, **options: Any) -> StackPlanView:
+        """Plan and apply, and require that both report the same."""
+        files, objects = request(self.spec(**options)), dict(self.swarm.objects.all)
+        [plan] = await self.core.plan(files, ApplyOptions(adopt=adopt))
+        assert self.swarm.objects.all == objects
+        [done] = await self.core.apply(files, "ann", ApplyOptions(adopt=adopt))
+        assert plan == replace(
+            PlanView(done.key, done.change), changed=done.changed, fields=done.fields, stack=done.stack
+        )
+        assert done.stack is not None
+        self.change = done.change
+        return done.stack
+
+    async def settle(self) -> None:
+        await self.sim.converged(600)
+        await self.sim.clock.sleep(15)
+
+    async def deploy(self, **options: Any) -> StackPlanView:
+        """Also require that exactly the announced tasks and objects go."""
+        tasks, objects = self.tasks(), set(self.swarm.objects.all)
+        plan = await self.send(**options)
+        await self.settle()
+        removed = sum(one.replicas for one in plan.services if one.change == "removed")
+        assert len(tasks - self.tasks()) == plan.totals.restarts + removed
+        gone = {name for _, name in objects - set(self.swarm.objects.all)}
+        assert gone == {one.name for one in plan.objects if one.change == "removed"}
+        return plan
+
+    async def deploy_with_docker(self) -> None:
+        contents, objects = self.spec().contents, self.swarm.objects
+        for body in contents.networks:
+            objects.create("network", body)
+        for kind, data in data_of(contents):
+            objects.create(kind, data.body, data.content)
+        names = Names(objects.ids("secret"), objects.ids("config"), objects.ids("network"))
+        for service in contents.services:
+            self.swarm.services.create(with_ids(service.body, names))
+        await self.sim.clock.sleep(30)
+
+
+def changes(plan: StackPlanView) -> dict[str, str]:
+    """The changes of services and objects, by name."""
+    both = {one.name: one.change for one in plan.services} | {one.name: one.change for one in plan.objects}
+    return {name: change for name, change in both.items() if change != "unchanged"}
+
+
+def simulated(test: Callable[[Project], Awaitable[None]], seed: int = 1) -> Callable[[], None]:
+    """Run a test in virtual time, on a Swarm of two nodes."""
+
+    async def main() -> None:
+        project = Project(seed)
+        try:
+            await project.life.ready()
+            await project.form_swarm()
+            await test(project)
+        finally:
+            await project.life.kill()
+
+    return lambda: run(main)

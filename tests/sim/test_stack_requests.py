@@ -1,0 +1,196 @@
+"""Admission and plans of stacks. `Project.deploy` checks each plan against the deploy that follows it."""
+
+import asyncio
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from skep.model.errors import ConflictError, InvalidError, RefusedError
+from skep.model.spec import Key, Kind, StackSpec
+from skep.model.views import ApplyOptions, FieldView, StackTotalsView
+from skep.specs.parse import SourceFile
+from tests.sim.controller import group, texts, workload
+from tests.sim.stack_files import SHOP, request
+from tests.sim.stack_project import SECRET, Project, changes, simulated
+
+
+async def refusal(p: Project, spec: StackSpec | None = None, **options: Any) -> list[str]:
+    """The faults that plan and apply both report. Nothing may change."""
+    files, before = request(spec or p.spec()), (dict(p.swarm.objects.all), await p.sim.store.list("spec/"))
+    with pytest.raises(InvalidError) as planned:
+        await p.core.plan(files, ApplyOptions(**options))
+    with pytest.raises(InvalidError) as applied:
+        await p.core.apply(files, "ann", ApplyOptions(**options))
+    assert planned.value.faults == applied.value.faults
+    assert (p.swarm.objects.all, await p.sim.store.list("spec/")) == before
+    return [str(replace(fault, file="")).partition(". ")[0] for fault in applied.value.faults]
+
+
+# --- Admission
+
+
+@simulated
+async def test_all_faults_are_reported_at_once(p: Project) -> None:
+    await p.sim.apply(workload("shop_db", 1), {**workload("proxy", 1), "Ports": ["80:80"]}, workload("shop_WEB", 1))
+    p.swarm.objects.create("network", {"Name": "shop_default"})
+    p.file["secrets"]["key"] = {"external": True}
+    p.file["networks"] = {"front": {"external": True}, "back": {"driver": "bridge"}}
+    p.web |= {"ports": ["80:80"], "networks": ["front", "back"]}
+    assert await refusal(p) == [
+        "services.db: workload shop_db already exists",
+        "services.web: shop_web conflicts with shop_WEB, because a Swarm ignores case in names",
+        "networks: external network front (used by web) does not exist",
+        "secrets: external secret key (used by db) does not exist",
+        "networks.default: network shop_default already exists outside this stack",
+        "services.web.ports: port 80/tcp is also published by proxy",
+        "networks.back: services on a Swarm cannot use a local bridge network",
+    ]
+
+
+@simulated
+async def test_running_services_need_adopt_and_do_not_restart(p: Project) -> None:
+    p.web["ports"] = ["80:80"]
+    await p.deploy_with_docker()
+    assert await refusal(p) == ["these services already run, and this skep does not manage them: shop_db, shop_web"]
+    assert await p.core.check(request(p.spec())) == ("stack/shop",)
+    p.db["deploy"] = {"mode": "global"}
+    assert await refusal(p, adopt=True) == ["services.db: shop_db runs in another mode"]
+    del p.db["deploy"]
+    assert (await p.deploy(adopt=True)).totals == StackTotalsView(adopted=2)
+
+
+@simulated
+async def test_only_one_of_two_concurrent_stacks_gets_a_name(p: Project) -> None:
+    p.file = {"services": {"a_b": {"image": "web:1"}}}
+    first = p.spec()
+    p.name, p.file = "shop_a", {"services": {"b": {"image": "web:1"}}}
+    both = await asyncio.gather(*(p.core.apply(request(s), "ann") for s in (first, p.spec())), return_exceptions=True)
+    assert [isinstance(one, InvalidError) for one in both] == [False, True]
+    await p.settle()
+    assert await refusal(p, adopt=True) == ["services.b: shop_a_b is a service of stack shop"]
+
+
+@simulated
+async def test_a_port_is_free_once_its_service_is_pruned(p: Project) -> None:
+    p.web["ports"] = ["80:80"]
+    await p.deploy()
+    with pytest.raises(RefusedError, match="both publish port 80/tcp"):
+        await p.sim.apply({**workload("proxy", 1), "Ports": ["80:80"]})
+    p.file["services"]["www"] = p.file["services"].pop("web")
+    assert await refusal(p) == ["services.www.ports: port 80/tcp is also published by shop_web"]
+    assert changes(await p.deploy(prune=True)) == {"shop_www": "created", "shop_web": "removed"}
+
+
+@simulated
+async def test_a_swarm_takes_shared_host_ports_and_engine_only_fields(p: Project) -> None:
+    for service in (p.web, p.db):
+        service |= {"ports": [{"target": 80, "published": 80, "mode": "host"}], "privileged": True}
+    assert await p.core.check(request(p.spec())) == ("stack/shop",)
+
+
+@simulated
+async def test_a_rejected_object_undoes_the_others(p: Project) -> None:
+    spec = p.spec()
+    networks = (*spec.contents.networks, {**spec.contents.networks[0], "Name": "not a name"})
+    with pytest.raises(RefusedError, match="invalid name"):
+        await p.core.apply(request(replace(spec, contents=replace(spec.contents, networks=networks))), "ann")
+    assert (p.swarm.objects.all, await p.core.document(SHOP)) == ({}, None)
+
+
+@simulated
+async def test_a_request_without_content_must_name_a_known_version(p: Project) -> None:
+    await p.deploy()
+    stored = await p.core.spec(SHOP)
+    assert [one.change for one in await p.core.apply([SourceFile("spec", stored)], "ann")] == ["unchanged"]
+    with pytest.raises(InvalidError, match="neither in the request nor on the cluster"):
+        await p.core.apply([SourceFile("spec", stored.replace('"Digest":"', '"Digest":"0'))], "ann")
+
+
+@simulated
+async def test_a_stack_can_be_applied_with_its_cluster_but_cannot_move(p: Project) -> None:
+    assert await refusal(p, p.spec(cluster="east")) == ["there is no cluster east; known: managers"]
+    east = SourceFile("east", texts([group("east", {"LogicalIDs": ["10.9.0.50"]}, "manager")]))
+    await p.core.apply([*request(p.spec(cluster="east")), east], "ann")
+    await p.settle()
+    assert any(SECRET in swarm.objects.contents.values() for swarm in p.sim.world.swarms())
+    assert await refusal(p, p.spec(cluster="managers")) == ["cannot move stack shop from cluster east to managers"]
+
+
+@simulated
+async def test_another_generation_creates_nothing(p: Project) -> None:
+    with pytest.raises(ConflictError, match="generation 3 was expected"):
+        await p.core.apply(request(p.spec()), "ann", ApplyOptions(if_generation=3))
+    assert not p.sim.world.acts["create secret"]
+
+
+# --- Plans
+
+
+@simulated
+async def test_a_repeated_deploy_is_unchanged_and_sends_nothing(p: Project) -> None:
+    await p.deploy()
+    acts = p.sim.world.acts.copy()
+    for options in ({}, {"prune": True}, {"adopt": True}):
+        assert (changes(await p.deploy(**options)), p.change) == ({}, "unchanged")
+    assert (p.sim.world.acts, (await p.core.view(SHOP)).generation) == (acts, 1)
+
+
+@simulated
+async def test_fields_have_their_values_unless_they_may_be_secret(p: Project) -> None:
+    await p.deploy()
+    p.web |= {
+        "image": "web:2",
+        "environment": {"A": "hunter2"},
+        "command": "serve --password=hunter2",
+        "healthcheck": {"test": "check --password=hunter2"},
+        "logging": {"driver": "splunk", "options": {"splunk-url": "hunter2"}},
+    }
+    plan = await p.deploy()
+    assert FieldView("Image", "changed", "web:1", "web:2") in plan.services[1].fields
+    assert FieldView("Env.A", "added", secret=True) in plan.services[1].fields
+    assert "hunter2" not in str(plan)
+    assert plan.totals == StackTotalsView(configured=1, unchanged=1, restarted=1, restarts=3)
+
+
+@simulated
+async def test_only_the_affected_replicas_count_as_restarts(p: Project) -> None:
+    await p.deploy()
+    p.web["deploy"] |= {"replicas": 4, "labels": {"team": "a"}}
+    assert (await p.deploy()).totals.restarts == 0
+    p.web["deploy"]["placement"] = {"constraints": ["node.role == worker"]}
+    assert (await p.send()).totals.restarts == 2  # unlike a real Swarm, the simulated one then replaces all tasks
+    await p.settle()
+    p.web["deploy"] = {"mode": "global"}
+    assert (await p.deploy()).totals.restarts == 4
+
+
+@simulated
+async def test_replicas_that_a_failed_rollout_spared_do_not_restart(p: Project) -> None:
+    await p.deploy()
+    p.sim.world.mark_bad("web:2")
+    p.web["image"] = "web:2"
+    await p.send()
+    await p.sim.clock.sleep(120)
+    p.web["image"] = "web:1"
+    assert 0 < (await p.deploy()).totals.restarts < 3
+
+
+@simulated
+async def test_the_plan_compares_with_the_live_service(p: Project) -> None:
+    await p.deploy()
+    await p.core.scale(Key(Kind.WORKLOAD, "shop_web"), 1, "ann")
+    await p.settle()
+    assert (await p.deploy()).services[1].fields == (FieldView("Replicas", "changed", "1", "3"),)
+    assert p.change == "configured"
+
+
+@simulated
+async def test_a_moved_tag_restarts_a_service_unless_it_is_being_adopted(p: Project) -> None:
+    await p.deploy_with_docker()
+    p.sim.world.registry["web:1"] = f"sha256:{'1' * 64}"
+    assert (await p.deploy(adopt=True)).totals.restarts == 0
+    assert [(one.restarts, one.note) for one in (await p.deploy()).services] == [
+        (1, "the tag points to a new image"),
+        (3, "the tag points to a new image"),
+    ]
