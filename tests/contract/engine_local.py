@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 
 from skep.docker.node_image import EXAMPLE_IMAGE
-from skep.model.errors import ConflictError, InvalidError, RejectedError, UnavailableError
+from skep.model.engine import DataVolume
+from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name
 
 # --- volumes, networks, images ----------------------------------------------------------------------------
@@ -44,6 +45,42 @@ async def a_network_stays_while_containers_are_on_it(bed: Bed) -> None:
     for _ in range(2):
         await bed.worker.remove_network(network)
     assert id not in [item.id for item in await bed.worker.networks()]
+
+
+async def a_data_volume_is_immutable_and_stays_while_in_use(bed: Bed) -> None:
+    volumes, volume, container, content = bed.worker.data_volumes, name(), name(), bytes(range(256))
+    await volumes.create(volume, {"team": "blue"}, content)
+    with pytest.raises(ConflictError):
+        await volumes.create(volume, {}, b"other")
+    paths = [await volumes.file(volume, uid, 0, 0o400) for uid in (1, 1, 2)]
+    assert paths[0] == paths[1] != paths[2]
+    assert await volumes.read(volume) == content
+    mounts = [{"Type": "volume", "Source": volume, "Target": "/data"}]
+    await bed.worker.create_container(container, body("n", HostConfig={"Mounts": mounts}))
+    assert await volumes.list() == [DataVolume(volume, {"team": "blue"}, (container,))]
+    with pytest.raises(ConflictError):
+        await volumes.remove(volume)
+    await bed.worker.remove_container(container)
+    for _ in range(2):
+        await volumes.remove(volume)
+    with pytest.raises(NotFoundError):
+        await volumes.file(volume, 1, 0, 0o400)
+    assert await volumes.list() == []
+
+
+async def a_new_container_joins_a_further_network(bed: Bed) -> None:
+    network = name()
+    await bed.worker.create_network({"Name": network})
+    id = await bed.worker.create_container(name(), body("n", HostConfig={"NetworkMode": "bridge"}))
+    for _ in range(2):
+        await bed.worker.connect_network(network, id, {"Aliases": ["db"]})
+    await bed.worker.start_container(id)
+    found = await bed.worker.container(id)
+    assert found is not None
+    assert set(found.networks) == {"bridge", network}
+    assert 0 < int(await bed.worker.started_s()) <= found.created_s
+    await bed.worker.remove_container(id)
+    await bed.worker.remove_network(network)
 
 
 async def images_travel_from_engine_to_engine(bed: Bed) -> None:
@@ -116,6 +153,8 @@ async def an_engine_that_is_not_there_does_not_answer(bed: Bed) -> None:
 CHECKS: list[Check] = [
     a_volume_is_made_once_and_found_by_label,
     a_network_stays_while_containers_are_on_it,
+    a_data_volume_is_immutable_and_stays_while_in_use,
+    a_new_container_joins_a_further_network,
     images_travel_from_engine_to_engine,
     what_no_registry_gives_is_not_pulled,
     what_no_registry_gives_is_not_fetched,
