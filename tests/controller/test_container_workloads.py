@@ -58,6 +58,11 @@ def test_a_published_port_has_room_once_on_an_engine() -> None:
     assert (spare.per_source_max, spare.max_surge, spare.max_unavailable) == (1, 1, 0)
 
 
+def test_max_per_node_limits_each_engine_and_the_surge() -> None:
+    full, spare = desired(replace(WEB, count=6, max_per_node=2)), desired(replace(WEB, count=5, max_per_node=2))
+    assert (full.per_source_max, full.max_surge, spare.max_surge) == (2, 0, 1)
+
+
 def test_a_global_workload_has_one_on_each_engine_that_is_not_lost() -> None:
     everywhere = replace(WEB, mode="global", count=0)
     assert (desired(everywhere).size, desired(everywhere).per_source_max) == (3, 1)

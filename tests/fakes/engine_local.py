@@ -106,7 +106,7 @@ class LocalCalls(Calls):
         with suppress(NotFoundError):
             found = _found(host, container)
             if found.shown.state == "running":
-                found.end(143)
+                found.end(found.stop_code)
                 self._tell(host, found, "die")
 
     def _tell(self, host: Host, found: FakeContainer, action: str) -> None:

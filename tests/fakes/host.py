@@ -23,6 +23,7 @@ Ports = tuple[tuple[int, int, str], ...]
 class FakeContainer:
     shown: Container
     body: JsonObject
+    stop_code: int = 143
     connected: dict[str, JsonObject] = field(default_factory=dict)
 
     def run(self, ports: Ports = ()) -> None:

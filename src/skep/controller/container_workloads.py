@@ -18,6 +18,7 @@ from skep.model.errors import BugError, SkepError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Desired, Limits, Record
 from skep.planner import container_spec, service_spec
+from skep.planner.engine_stacks import with_restart
 from skep.planner.members import PROVEN_S, lasting_s
 from skep.ports import Engine, Secrets
 from skep.store.documents import SpecDocument, spec_of
@@ -61,7 +62,7 @@ class ContainerBackend:
         spec = spec_of(document.spec)
         if not isinstance(spec, WorkloadSpec):
             raise BugError(f"{document.key} holds no workload")
-        unfixed = ""
+        spec, unfixed = with_restart(spec) if spec.stack else spec, ""
         if not document.removed:
             record = pin_settled(asked, record, spec.image) or record
             record, unfixed = await self._fixed(asked, spec, record, sight)

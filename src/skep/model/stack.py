@@ -11,6 +11,9 @@ NAMESPACE_LABEL = "com.docker.stack.namespace"
 IMAGE_LABEL = "com.docker.stack.image"
 """A service's image as written in the stack file."""
 
+UNSUPPORTED = "Unsupported"
+"""In `engine_only`: the reason for each key of the file that a Swarm ignores and a plain Engine must refuse."""
+
 ResolveImage = Literal["always", "changed", "never"]
 
 

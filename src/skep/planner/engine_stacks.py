@@ -8,8 +8,8 @@ from dataclasses import replace
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineState
 from skep.model.errors import Fault
 from skep.model.json import JsonObject, object_at
-from skep.model.spec import Port, WorkloadSpec
-from skep.model.stack import StackContents
+from skep.model.spec import Port, Restart, StackSpec, WorkloadSpec
+from skep.model.stack import UNSUPPORTED
 from skep.planner import container_spec
 from skep.planner.constraints import constraint_parts, is_met
 from skep.planner.data_mounts import files_of, target_of
@@ -18,6 +18,7 @@ from skep.planner.stack_objects import data_of, external
 
 _OVERLAY_OPTIONS = ("encrypted", "com.docker.network.driver.overlay.")
 _ALL_ADDRESSES = ("", "0.0.0.0", "::")
+_DATA_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,199}")
 _ID = re.compile(r"[0-9]{1,10}")
 _ID_MAX = 2**31 - 1
 
@@ -28,6 +29,13 @@ def network_body(body: JsonObject) -> JsonObject:
         return body
     options = {name: v for name, v in object_at(body, "Options").items() if not name.startswith(_OVERLAY_OPTIONS)}
     return {**body, "Driver": "bridge", "Options": options}
+
+
+def with_restart(spec: WorkloadSpec) -> WorkloadSpec:
+    """Apply `restart: "no"`, which a Swarm ignores."""
+    if spec.stack is None or spec.stack.engine_only.get("Restart") != "none":
+        return spec
+    return replace(spec, restart=Restart(policy="never" if spec.restart.once else "none"))
 
 
 def notes(workloads: Sequence[WorkloadSpec]) -> Iterator[str]:
@@ -42,15 +50,18 @@ def _is_met_alone(constraint: str) -> bool:
     return is_met(constraint, "manager" if constraint_parts(constraint)[0].lower() == "node.role" else None)
 
 
-def faults(contents: StackContents, workloads: Sequence[WorkloadSpec], cluster: ClusterSnapshot) -> Iterator[Fault]:
-    """All reasons why a stack cannot run on a cluster of plain Engines. `workloads` has the order of its services."""
+def faults(
+    stack: StackSpec, workloads: Sequence[WorkloadSpec], cluster: ClusterSnapshot, others: Sequence[WorkloadSpec] = ()
+) -> Iterator[Fault]:
+    """All reasons why a stack cannot run on plain Engines beside `others`. `workloads` are its services, in order."""
     if refusal := container_spec.stack_refusal(cluster.engines):
-        yield Fault(f"{cluster.name}: {refusal}", "cluster")
+        yield Fault(f"cluster {cluster.name}: {refusal}")
         return
-    yield from _data_faults(contents)
-    published: list[tuple[str, Port]] = []
-    for service, spec in zip(contents.services, workloads, strict=True):
+    yield from _data_faults(stack)
+    published = [(other.name, port) for other in others for port in _fixed_ports(other)]
+    for service, spec in zip(stack.contents.services, workloads, strict=True):
         found = [
+            *(Fault(str(reason), key) for key, reason in object_at(service.engine_only, UNSUPPORTED).items()),
             *_replica_faults(spec),
             *_port_conflicts(spec, published),
             *_file_faults(spec),
@@ -59,20 +70,22 @@ def faults(contents: StackContents, workloads: Sequence[WorkloadSpec], cluster: 
             *map(Fault, container_spec.refusals(spec, cluster.engines)),
         ]
         yield from (replace(one, path=f"services.{service.name}.{one.path}".rstrip(".")) for one in found)
-        published += [(service.name, port) for port in _fixed_ports(spec)]
+        published += [(spec.name, port) for port in _fixed_ports(spec)]
 
 
-def _data_faults(contents: StackContents) -> Iterator[Fault]:
-    for kind, name in sorted(external(contents)):
+def _data_faults(stack: StackSpec) -> Iterator[Fault]:
+    for kind, name in sorted(external(stack.contents)):
         if kind != "network":
             message = f"a plain Engine has no external {kind}s. Use `file` or `environment` instead of `external`"
             yield Fault(message, f"{kind}s.{name}")
-    for kind, data in data_of(contents):
+    for kind, data in data_of(stack.contents):
+        path = f"{kind}s.{data.name.removeprefix(f'{stack.name}_')}"
+        if not _DATA_NAME.fullmatch(data.name):
+            yield Fault("the name must start with a letter or digit, and have at most 200 of these or . - _", path)
         if data.body.get("Templating"):
-            message = "only a Swarm renders templates. Provide the final content instead"
-            yield Fault(message, f"{kind}s.{data.name}.template_driver")
+            yield Fault("only a Swarm renders templates. Provide the final content instead", f"{path}.template_driver")
         if data.body.get("Driver"):
-            yield Fault("only a Swarm has secret drivers. Use `file` or `environment`", f"{kind}s.{data.name}.driver")
+            yield Fault("only a Swarm has secret drivers. Use `file` or `environment`", f"{path}.driver")
 
 
 def _fixed_ports(spec: WorkloadSpec) -> list[Port]:
@@ -95,7 +108,7 @@ def _port_conflicts(spec: WorkloadSpec, published: Sequence[tuple[str, Port]]) -
     for port in _fixed_ports(spec):
         if other := next((service for service, taken in published if _overlap(port, taken)), ""):
             yield Fault(
-                f"service {other} also publishes {port.published}/{port.protocol}. Choose another port", "ports"
+                f"port {port.published}/{port.protocol} is also published by {other}. Choose another port", "ports"
             )
 
 

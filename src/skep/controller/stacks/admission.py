@@ -41,7 +41,7 @@ def stack_faults(survey: Survey, *, adopt: bool) -> Iterator[Fault]:
         yield from _swarm_service_faults(survey)
         yield from _swarm_object_faults(survey)
     elif survey.cluster.kind in CONTAINERS:
-        yield from engine_stacks.faults(survey.spec.contents, survey.workloads, survey.cluster)
+        yield from engine_stacks.faults(survey.spec, survey.workloads, survey.cluster, _other_workloads(survey))
 
 
 def _path(workload: WorkloadSpec) -> str:
@@ -58,6 +58,16 @@ def _neighbour_workloads(survey: Survey) -> Iterator[WorkloadSpec]:
             yield from workloads_of(spec, survey.cluster.name)
         elif isinstance(spec, WorkloadSpec):
             yield spec
+
+
+def _other_workloads(survey: Survey) -> list[WorkloadSpec]:
+    """The workloads that may publish ports beside the stack's services after the deploy."""
+    stored = publishing_workloads(
+        one for name, one in survey.stored.items() if name in survey.local and not one.removed
+    )
+    others = {one.name: one for one in (*stored, *_neighbour_workloads(survey))}
+    replaced = {*(one.name for one in survey.workloads), *(survey.orphans() if survey.spec.prune else ())}
+    return [one for name, one in others.items() if name not in replaced]
 
 
 # --- Names

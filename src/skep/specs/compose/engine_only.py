@@ -1,6 +1,7 @@
 """Translates the keys that only a plain Engine supports into workload fields.
 
-A Swarm ignores these keys, so an unusable value is only a warning: the file must still deploy there.
+A Swarm ignores these keys, so an unusable value is only a warning: the file must still deploy there. A plain
+Engine refuses it.
 """
 
 from collections.abc import Callable, Iterator
@@ -8,7 +9,7 @@ from typing import Any
 
 from skep.model.errors import InvalidError
 from skep.model.json import Json, JsonObject
-from skep.model.stack import StackService
+from skep.model.stack import UNSUPPORTED, StackService
 from skep.specs.compose import scalars
 from skep.specs.compose.bodies import omit_empty, renamed
 from skep.specs.compose.report import VALUES, Place, Report
@@ -62,6 +63,11 @@ _SWARM_ALTERNATIVES = {
 def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonObject:
     """The `engine_only` fields of a service, with a warning for each one that a Swarm ignores."""
     fields = dict(_simple_fields(service, report))
+    unsupported = {
+        key: f"a plain Engine takes only {supported}"
+        for key, (field, _, supported) in _KEYS.items()
+        if service.get(key) and field not in fields
+    }
     if any(_tmpfs_options(entry).keys() - _TMPFS_OPTIONS for entry in service.get("tmpfs", ())):
         report.warn(service.at("tmpfs"), "on a plain Engine, options other than size, mode and ro are ignored")
     if "restart" in service and service["restart"][0] == "no":
@@ -74,8 +80,7 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
         if _is_valid("Ports", ports, service.at("ports"), report):
             fields["Ports"] = ports
         else:
-            message = "on a plain Engine, the host addresses are ignored too, because ports conflict or are invalid"
-            report.warn(service.at("ports"), message)
+            unsupported["ports"] = "the ports with host addresses conflict or are invalid. Publish each port once"
     if gpus is not None:
         fields["GPUs"] = omit_empty(
             Count=None if gpus.get("device_ids") else gpus.get("count", "all"),
@@ -85,7 +90,7 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
         )
         if not _is_valid("GPUs", fields["GPUs"], gpus.place, report):
             report.error(gpus.place, "has an invalid count, device ID, driver or capability")
-    return fields
+    return fields | ({UNSUPPORTED: unsupported} if unsupported else {})
 
 
 def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json]]:
