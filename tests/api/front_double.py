@@ -78,6 +78,15 @@ WORKLOAD = replace(
 )
 """Two of five containers run."""
 
+STACK = replace(
+    GROUP,
+    key="stack/shop",
+    kind="stack",
+    name="shop",
+    role="",
+    members=(MemberView("shop_db", "db", "ready", running=1), MemberView("shop_web", "web", "ready", running=1)),
+)
+
 NODE = NodeView("n1", "worker-1", "managers", "10.20.0.2", "worker", "ready", "active", group="workers", machine="m1")
 
 PAUSED = Condition(

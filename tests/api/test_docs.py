@@ -42,6 +42,7 @@ def test_every_command_works_in_its_order(whole: Running) -> None:
 def test_every_route_is_on_the_page() -> None:
     for path in create_api(FrontDouble()).openapi()["paths"]:
         shown = path.replace("{name}", "ID").replace("{which}", "node").replace("/workloads", "/groups")
+        shown = shown.replace("/stacks", "/groups")
         assert f"{shown}`" in PAGE or f"{path}`".replace("{name}", "NAME") in PAGE, path
 
 

@@ -4,8 +4,9 @@ import subprocess
 
 import pytest
 
+from skep.model.spec import Key
 from skep.model.views import ClusterView
-from tests.api.front_double import FrontDouble
+from tests.api.front_double import STACK, FrontDouble
 from tests.cli.shell import PROGRAM, Shell
 
 TRIES_MAX = 20
@@ -26,7 +27,10 @@ def _offered(shell: Shell, *words: str) -> list[str]:
 @pytest.mark.parametrize(
     ("words", "wanted"),
     [
-        (("st",), ["status"]),
+        (("st",), ["status", "stack"]),
+        (("stack", "rm", ""), ["shop"]),
+        (("stack", "logs", "shop", ""), ["db", "web"]),
+        (("wait", "s"), ["stack/shop"]),
         (("group", "de"), ["describe", "destroy"]),
         (("workload", "describe", "w"), ["web"]),
         (("group", "scale", "w"), ["workers"]),
@@ -42,6 +46,7 @@ def _offered(shell: Shell, *words: str) -> list[str]:
 def test_words_are_completed(shell: Shell, front: FrontDouble, words: tuple[str, ...], wanted: list[str]) -> None:
     """A busy host may take longer than a shell waits for it."""
     front.known_clusters = (ClusterView("three", "engine", "settings"),)
+    front.shown[Key.parse(STACK.key)] = STACK
     tries = (_offered(shell, *words) for _ in range(TRIES_MAX))
     assert next(filter(None, tries), []) == wanted
 

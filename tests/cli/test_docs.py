@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import certs, nodes, plugins, status, tables
+from skep.cli import certs, nodes, plugins, stack_tables, status, tables
 from skep.cli.commands import COMMANDS
 from skep.cli.output import Table
 from skep.cli.tables import PROBLEM_STATES
@@ -21,7 +21,7 @@ def test_every_command_is_described() -> None:
     assert [" ".join(row.path) for row in COMMANDS if f"`skep {' '.join(row.path)}" not in PAGE] == []
 
 
-@pytest.mark.parametrize("columns", [tables.STATUS, tables.GROUPS, tables.WORKLOADS, tables.WIDE])
+@pytest.mark.parametrize("columns", [tables.STATUS, tables.GROUPS, tables.WORKLOADS, tables.STACKS, tables.WIDE])
 def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...]) -> None:
     assert f"| {' '.join(name for name, _ in columns)} |" in PAGE
 
@@ -30,6 +30,7 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
     "table",
     [
         tables.nodes([]),
+        stack_tables.services([]),
         nodes.effects_table([]),
         status.clusters([], []),
         status.engines({"engines": []}),

@@ -73,10 +73,11 @@ class LoggingContainer:
 
 
 class LogCluster(LogCalls):
-    """The workload `web`: its replica lookup, its engines and their connection in one object."""
+    """The `workloads`: their replica lookup, their engines and their connection in one object."""
 
     def __init__(self, clock: Clock | None = None, through_manager: bool = False) -> None:
         self.containers: dict[str, LoggingContainer] = {}
+        self.workloads = {"web"}
         self.open, self.deleted, self.classic = 0, False, False
         self.listing_error: SkepError | None = None
         self._clock, self._through_manager, self._created = clock or SystemClock(), through_manager, 0
@@ -93,15 +94,16 @@ class LogCluster(LogCalls):
         return WorkloadLogs(cast("Replicas", self), LogConnections(self._engine, self._manager), self._clock)
 
     async def split(self, name: str) -> None:
-        if self.deleted or name.partition(".")[0] != "web":
+        if self.deleted or name.partition(".")[0] not in self.workloads:
             raise NotFoundError(f"there is no workload/{name}")
 
     async def find(self, name: str) -> list[Replica]:
         await self.split(name)
         if self.listing_error:
             raise self.listing_error
-        found = [one.replica for one in self.containers.values() if one.listed and name in ("web", one.replica.name)]
-        if name != "web" and not found:
+        listed = [one.replica for one in self.containers.values() if one.listed]
+        found = [one for one in listed if name in (one.name.partition(".")[0], one.name)]
+        if name not in self.workloads and not found:
             raise NotFoundError(f"workload/web has no replica {name}")
         return found
 

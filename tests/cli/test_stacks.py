@@ -1,0 +1,274 @@
+"""The stack commands, and stack files in apply, plan, delete and wait."""
+
+import base64
+import json
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from skep.cli import click_parser, commands, wait
+from skep.model.spec import Key, StackSpec
+from skep.model.state import Condition, ConditionType, Event
+from skep.model.views import (
+    ApplyOptions,
+    ChangeView,
+    FieldView,
+    KeyView,
+    MemberView,
+    ObjectPlanView,
+    PlanView,
+    ServicePlanView,
+    StackPlanView,
+    StackTotalsView,
+)
+from skep.specs.parse import SourceFile, parse
+from tests.api.front_double import STACK, WORKLOAD, FrontDouble
+from tests.cli.shell import Shell, check_golden
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+FILES = {
+    "stack.yml": 'services:\n  web: {image: "web:${TAG:-1}"}\n  debug: {image: web, profiles: [debug]}',
+    "more.yml": "services:\n  db: {image: registry.example/db}",
+    "networks.yml": "networks:\n  default: {attachable: true}",
+    "production.env": "TAG=2",
+    "job.yml": "Name: job\nImage: web:1\nCount: 1  # calls these services: none",
+    "named/a.yml": "name: blog\nservices:\n  web: {image: web}",
+    "named/b.yml": "name: wiki\nservices:\n  app: {image: web}",
+    "named/prometheus.yml": "scrape_configs: []",
+    "unnamed/a.yml": "services:\n  web: {image: web}",
+    "unnamed/b.yml": "services:\n  app: {image: web}",
+}
+DEPLOY = ("stack", "deploy", "-c", "stack.yml", "shop")
+
+
+class StackFront(FrontDouble):
+    """Parses the files that it receives, and answers with `effects`."""
+
+    def __init__(self) -> None:
+        replica = MemberView("t1", "shop_web.1", "running", "healthy", node="worker-1")
+        web = replace(WORKLOAD, key="workload/shop_web", name="shop_web", stack="shop", members=(replica,))
+        super().__init__([STACK, web])
+        self.containers.workloads = {"shop_web", "shop_db"}
+        self.received: dict[str, Any] = {}
+        self.effects = StackPlanView()
+
+    async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
+        self.adopted, self.received = options.adopt, {str(one.spec.key): one.spec for one in parse(files)}
+        return tuple(ChangeView(key, "created", 1, stack=self.effects) for key in self.received)
+
+    async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
+        return tuple(PlanView(str(one.spec.key), "configured", stack=self.effects) for one in parse(files))
+
+
+@pytest.fixture
+def front(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> StackFront:
+    for name, text in FILES.items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(text)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("TAG", raising=False)
+    monkeypatch.setattr(wait, "POLL_S", 0.0)
+    return StackFront()
+
+
+def _services(spec: object) -> str:
+    return " ".join(one.name for one in spec.contents.services) if isinstance(spec, StackSpec) else ""
+
+
+# --- Flags and files
+
+
+@pytest.mark.parametrize(
+    ("docker", "plain"),
+    [
+        ("up -c=a.yml shop --detach=false", "deploy -c a.yml shop --wait"),
+        ("deploy --compose-file=a -d=False --prune=0 shop", "deploy -c a shop --wait"),
+        ("deploy -qdc a --with-registry-auth=true shop", "deploy -q -d -c a --with-registry-auth shop"),
+        ("list", "ls"),
+        ("down a b --detach=false", "rm a b --wait"),
+        ("remove a", "rm a"),
+        ("config -c a", "render -c a"),
+    ],
+)
+def test_dockers_spellings_work(docker: str, plain: str) -> None:
+    assert click_parser.read(["stack", *docker.split()]) == commands.read(["stack", *plain.split()])
+
+
+@pytest.mark.parametrize("command", ["stack deploy -c stack.yml shop", "apply -f stack.yml --stack shop"])
+def test_all_flags_reach_the_server(shell: Shell, front: StackFront, command: str) -> None:
+    flags = "--prune --adopt --resolve-image never --rollback-on-failure --cluster eu --profile debug"
+    assert shell.skep(*command.split(), *flags.split(), "--env-file", "production.env").code == 0
+    spec = front.received["stack/shop"]
+    assert spec == StackSpec("shop", spec.contents, "eu", True, True, "never")
+    assert (_services(spec), front.adopted) == ("debug web", True)
+    assert spec.contents.services[1].body["TaskTemplate"]["ContainerSpec"]["Image"] == "web:2"
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("stack deploy -c stack.yml,more.yml shop", {"stack/shop": "db web"}),
+        ("stack deploy -c named/a.yml", {"stack/blog": "web"}),
+        ("apply -f job.yml", {"workload/job": ""}),
+        ("apply -f stack.yml -f job.yml -f networks.yml --stack shop", {"stack/shop": "web", "workload/job": ""}),
+        ("apply -f named/a.yml -f more.yml -f named/b.yml", {"stack/blog": "db web", "stack/wiki": "app"}),
+        ("apply -f named/a.yml -f named/b.yml --stack shop", {"stack/shop": "app web"}),
+        ("apply -f named", {"stack/blog": "web", "stack/wiki": "app"}),
+        ("apply -f . --stack shop", {"stack/shop": "web", "workload/job": ""}),
+    ],
+)
+def test_files_are_sorted_into_objects(shell: Shell, front: StackFront, line: str, expected: dict[str, str]) -> None:
+    assert shell.skep(*line.split()).code == 0
+    assert {key: _services(spec) for key, spec in front.received.items()} == expected
+
+
+@pytest.mark.parametrize(
+    ("line", "error"),
+    [
+        ("apply -f stack.yml", "the stack in stack.yml has no name: add --stack NAME"),
+        ("apply -f unnamed --stack shop", "unnamed contains several stack files"),
+        ("apply -f job.yml --prune", "--prune requires a stack file"),
+        ("apply -f job.yml --env-file x", "--env-file requires a stack file"),
+        ("stack deploy -c stack.yml shop -d --wait", "--detach cannot be combined with --wait"),
+        ("stack rm shop blog --if-generation 1", "requires exactly one stack"),
+        ("stack logs shop wbe", "stack/shop has no service wbe; did you mean web?"),
+    ],
+)
+def test_mistakes_are_explained(shell: Shell, front: StackFront, line: str, error: str) -> None:
+    result = shell.skep(*line.split())
+    assert (result.code, front.received) == (1, {})
+    assert error in result.err
+
+
+def test_the_example_applies_beside_the_quickstart(shell: Shell, front: StackFront) -> None:
+    result = shell.skep("apply", "-f", str(EXAMPLES), "-f", str(EXAMPLES / "shop"))
+    assert (result.err, [*front.received]) == ("", ["group/managers", "group/workers", "workload/web", "stack/shop"])
+
+
+def test_large_configs_of_a_stack_on_stdin_arrive_whole(shell: Shell, front: StackFront) -> None:
+    content = bytes(range(256)) * 3999
+    Path("data").write_bytes(content)
+    stack = {"services": {"web": {"image": "web"}}, "configs": {name: {"file": "data"} for name in "abcd"}}
+    assert shell.process("apply", "-f", "-", "--stack", "shop", given=json.dumps(stack).encode()).code == 0
+    assert [one.content == content for one in front.received["stack/shop"].contents.configs] == [True] * 4
+
+
+def test_logins_are_sent_only_on_request(shell: Shell, front: StackFront, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKER_CONFIG", ".")
+    login = {"auth": base64.b64encode(b"ann:hunter2").decode()}
+    Path("config.json").write_text(json.dumps({"auths": {"registry.example": login, "other.example": login}}))
+    assert (shell.skep(*DEPLOY, "-c", "more.yml").code, front.logins) == (0, {})
+    shell.skep(*DEPLOY, "-c", "more.yml", "--with-registry-auth")
+    ((image, header),) = front.logins["shop"].items()
+    assert (image, json.loads(base64.urlsafe_b64decode(header))["username"]) == ("registry.example/db:latest", "ann")
+
+
+def test_wait_and_delete_need_no_variables(shell: Shell, front: StackFront) -> None:
+    Path("stack.yml").write_text('name: shop\nservices:\n  web: {image: "web:${TAG?}"}')
+    assert "stack/shop 2/2 Ready" in shell.skep("wait", "-f", "stack.yml").err
+    assert shell.skep("delete", "-f", "stack.yml", "--orphan").code == 0
+    assert Key.parse(STACK.key) not in front.shown
+
+
+# --- Output
+
+
+def test_a_plan_shows_fields_restarts_and_totals(shell: Shell, front: StackFront) -> None:
+    fields = (FieldView("Image", "changed", "web:1\x1b", "web:2"), FieldView("Env.TOKEN", "added", secret=True))
+    front.effects = StackPlanView(
+        (
+            ServicePlanView("shop_db", "unchanged", replicas=1),
+            ServicePlanView("shop_old", "removed", replicas=1),
+            ServicePlanView("shop_web", "configured", fields, 3, 3),
+        ),
+        (
+            ObjectPlanView("config", "shop_page", "rotated", "shop_page-1a2b"),
+            ObjectPlanView("network", "n", "unchanged"),
+        ),
+        StackTotalsView(configured=1, unchanged=1, removed=1, restarted=1, restarts=3),
+    )
+    dry_run, plan = shell.skep(*DEPLOY, "--dry-run"), shell.skep("plan", "-f", "stack.yml", "--stack", "shop")
+    assert (dry_run.code, plan.code, dry_run.out, front.received) == (0, 1, plan.out, {})
+    check_golden("stack-plan", plan.out)
+
+
+def test_an_adoption_ends_with_its_totals(shell: Shell, front: StackFront) -> None:
+    front.effects = StackPlanView(totals=StackTotalsView(adopted=14))
+    assert shell.skep(*DEPLOY, "--adopt").out.endswith("14 services adopted, 0 restart\n")
+
+
+def test_lists_and_descriptions(shell: Shell) -> None:
+    lines = ("ls", "services shop", "services shop web -q", "ps shop", "ps shop -q", "ps shop db", "describe shop")
+    check_golden("stack-lists", "".join(f"$ {line}\n{shell.skep('stack', *line.split()).out}" for line in lines))
+    assert json.loads(shell.skep("stack", "ps", "shop", "-o", "json").out)[0]["service"] == "shop_web"
+    assert shell.skep("status").out.splitlines()[3].split()[:2] == ["shop", "stack"]
+
+
+def test_logs_of_services_are_merged_by_time(shell: Shell, front: StackFront) -> None:
+    web, db = front.containers.add("shop_web.1"), front.containers.add("shop_db.1")
+    for at_s, container in enumerate((web, db, web)):
+        container.write(str(at_s), at_s)
+    assert shell.skep("stack", "logs", "shop", "--no-prefix").out == "0\n1\n2\n"
+    assert shell.skep("stack", "logs", "shop", "web", "-n", "1").out == "shop_web.1@node-a | 2\n"
+    front.containers.workloads.remove("shop_web")
+    assert shell.skep("stack", "logs", "shop", "--no-prefix").out == "1\n"
+
+
+def test_a_stacks_events_include_only_its_own_services(shell: Shell, front: StackFront) -> None:
+    own = ["stack/shop", "workload/shop_web", "workload/shop_pruned"]
+    other = replace(WORKLOAD, key="workload/shop_eu_web", stack="shop_eu")
+    front.shown[Key.parse(other.key)] = other
+    front.log = [Event(n, 1.0, key, "Applied", "") for n, key in enumerate([*own, other.key, "workload/web"], 1)]
+    assert [one["key"] for one in json.loads(shell.skep("logs", "shop", "-o", "json").out)] == own
+
+
+def test_rm_continues_after_an_unknown_stack(shell: Shell, front: StackFront) -> None:
+    result = shell.skep("stack", "rm", "blog", "shop")
+    assert (result.code, result.err) == (1, "skep: there is no stack/blog\n")
+    assert Key.parse(STACK.key) not in front.shown
+
+
+# --- Waiting
+
+REASON = "service web: exited with code 3"
+FAILED = Condition(ConditionType.PROGRESSING, False, "DeployFailed", REASON)
+ROLLED_BACK = Condition(ConditionType.ROLLED_BACK, True, "RollFailed", REASON)
+
+
+def _stack(life: str, *conditions: Condition, generation: int = 1, detail: str = "") -> tuple[KeyView]:
+    """The stack with its service `web` in this state."""
+    members = (STACK.members[0], MemberView("shop_web", "web", life, detail=detail))
+    view = replace(STACK, generation=generation, observed_generation=generation)
+    return (replace(view, converged=life == "ready", members=members, conditions=conditions),)
+
+
+@pytest.mark.parametrize("quiet", [False, True])
+def test_a_wait_shows_each_service_unless_quiet(shell: Shell, front: StackFront, quiet: bool) -> None:
+    front.script.extend([_stack("waiting", detail="waits for db"), _stack("ready")])
+    result = shell.skep(*DEPLOY, "--detach=false", f"--quiet={quiet}")
+    assert (result.code, front.polls) == (0, 2)
+    assert result.err == "" if quiet else "shop_web 0/1 Waiting: waits for db" in result.err
+
+
+@pytest.mark.parametrize(
+    ("states", "error"),
+    [
+        ([_stack("failed", FAILED)], REASON),
+        ([_stack(life, ROLLED_BACK, generation=2) for life in ("deploying", "ready")], f"RolledBack: {REASON}"),
+        ([_stack("failed", ROLLED_BACK, FAILED, generation=2)], "The rollback did not complete"),
+    ],
+)
+def test_a_failed_deploy_shows_the_reason_and_last_output(
+    shell: Shell, front: StackFront, states: list[tuple[KeyView]], error: str
+) -> None:
+    container = front.containers.add("shop_web.1")
+    container.write("no such table")
+    container.exit(failed=True)
+    front.script.extend(states)
+    result = shell.skep(*DEPLOY, "--wait", "-q")
+    assert (result.code, front.polls) == (1, len(states))
+    assert error in result.err
+    assert "\n  no such table\n" in result.err
