@@ -126,7 +126,7 @@ services:
   api:
     image: web:1
     ports: ["81:80"]
-    deploy: {replicas: 2, placement: {max_replicas_per_node: 1, constraints: [node.hostname == elsewhere]}}
+    deploy: {replicas: 2, placement: {max_replicas_per_node: 1, constraints: [node.platform.os == windows]}}
   db: {image: "web:1", ports: ["127.0.0.1:80:80"], secrets: [{source: key, uid: postgres}]}
   dns: {image: "web:1", ports: ["80:80/udp"], configs: [site], volumes: ["/srv:/site"]}
   vpn: {image: "web:1", ports: ["81:81"], network_mode: "service:db"}

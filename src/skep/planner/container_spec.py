@@ -266,9 +266,8 @@ def per_engine_max(spec: WorkloadSpec) -> int:
 
 
 def constraints_of(spec: WorkloadSpec) -> tuple[str, ...]:
-    """The constraints that apply. A stack has a single engine, which stands in for nodes of any role and label."""
-    ignored = ("node.role", "node.labels.") if spec.stack else ()
-    return tuple(c for c in spec.constraints if not constraint_parts(c)[0].lower().startswith(ignored))
+    """The constraints that apply. A stack has a single engine, which stands in for any node of its platform."""
+    return tuple(c for c in spec.constraints if not spec.stack or c.strip().lower().startswith("node.platform."))
 
 
 def fits(spec: WorkloadSpec, engine: EngineState) -> bool:

@@ -38,16 +38,18 @@ def with_restart(spec: WorkloadSpec) -> WorkloadSpec:
     return replace(spec, restart=Restart(policy="never" if spec.restart.once else "none"))
 
 
-def notes(workloads: Sequence[WorkloadSpec]) -> Iterator[str]:
-    """Name the ignored constraints, except those that the only node of a Swarm would meet."""
+def notes(workloads: Sequence[WorkloadSpec], cluster: ClusterSnapshot) -> Iterator[str]:
+    """Name the ignored constraints, except those that the engine would meet as a Swarm's manager."""
     for spec in workloads:
-        ignored = [c for c in spec.constraints if c not in container_spec.constraints_of(spec) and not _is_met_alone(c)]
+        ignored = [c for c in spec.constraints if not _meets(cluster.engines[0], spec, c)]
         if ignored:
-            yield f"{spec.name}: placement by role or node label is ignored on a plain Engine: {', '.join(ignored)}"
+            yield f"{spec.name}: these constraints are ignored on a plain Engine: {', '.join(ignored)}"
 
 
-def _is_met_alone(constraint: str) -> bool:
-    return is_met(constraint, "manager" if constraint_parts(constraint)[0].lower() == "node.role" else None)
+def _meets(engine: EngineState, spec: WorkloadSpec, constraint: str) -> bool:
+    if constraint_parts(constraint)[0].lower() == "node.role":
+        return is_met(constraint, "manager")
+    return container_spec.fits(replace(spec, constraints=(constraint,), stack=None), engine)
 
 
 def faults(
@@ -131,6 +133,6 @@ def _file_faults(spec: WorkloadSpec) -> Iterator[Fault]:
 
 def _constraint_faults(spec: WorkloadSpec, engine: EngineState) -> Iterator[Fault]:
     for constraint in container_spec.constraints_of(spec) if engine.heard else ():
-        if not container_spec.fits(replace(spec, constraints=(constraint,)), engine):
+        if not _meets(engine, spec, constraint):
             message = f"engine {engine.hostname} does not meet `{constraint}`. Change or remove the constraint"
             yield Fault(message, "deploy.placement.constraints")

@@ -128,7 +128,7 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
 
 
 def _notes(survey: Survey, before: SpecDocument | None) -> list[str]:
-    notes = list(engine_stacks.notes(survey.workloads)) if survey.cluster.kind in CONTAINERS else []
+    notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
     if survey.unreachable:
         notes.append(f"not compared with the cluster, and the deploy waits for it: {survey.unreachable}")
     if before and before.paused and not before.paused.automatic:
