@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.plan import NoteKind
+from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
 from skep.planner.constraints import is_open, may_run
 from skep.planner.restarts import CRASH_LOOP_ENDS
@@ -166,6 +167,20 @@ def counted(
         stranded=stranded,
         doubled=_is_doubled(t for t in tasks if t.runs and _is_current(service, t)),
     )
+
+
+def update_state(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> str:
+    """The state of the last update, except for pauses that are not failed releases.
+
+    Swarm also pauses if a drain halts its move, or if a replica that may complete does so early.
+    """
+    if is_halted(service):
+        return "updating"
+    if service.update_state != "paused" or not spec.restart.may_complete:
+        return service.update_state
+    culprit, last = _culprit(service, tasks), [t for t in _last(tasks).values() if t.desired_state != "remove"]
+    is_done = culprit is not None and culprit.state == "complete" and all(_is_current(service, t) for t in last)
+    return "completed" if is_done else "paused"
 
 
 def is_interrupted(service: Service, tasks: Sequence[Task], nodes: Sequence[Node]) -> bool:

@@ -33,7 +33,7 @@ from skep.model.errors import (
 )
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
-from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, is_halted, leaving, nodes_left, returned
+from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record, Role
 from skep.planner import service_adoption, service_spec
@@ -443,10 +443,7 @@ class ServiceActuator:
     async def _observe(self, engine: Engine, desired: Desired) -> Observed:
         workload = self._workload
         found = await self._find(engine, workload)
-        if found is not None:
-            state = "updating" if is_halted(found) else found.update_state  # a halted move is not a failed release
-            found = replace(found, spec=returned(found.spec, await drained_nodes(engine, found)), update_state=state)
-        tasks = await engine.tasks({"service": [found.id]}) if found else ()
+        found, tasks = await self._with_tasks(engine, found) if found else (None, ())
         needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
         nodes = await engine.nodes() if needs_nodes else ()
         interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
@@ -478,6 +475,13 @@ class ServiceActuator:
         # A failed release is reported after it has been undone.
         return Observed((replace(member, drift=(FAILED,), rolled_back=False) if needs_undo else member,))
 
+    async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
+        """The service without the effects of drains in progress, and its tasks."""
+        spec = returned(found.spec, await drained_nodes(engine, found))
+        tasks = service_status.current_run(found, await engine.tasks({"service": [found.id]}))
+        state = service_status.update_state(self._workload.spec, found, tasks)
+        return replace(found, spec=spec, update_state=state), tasks
+
     async def _needs_undo(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
         """Whether the release failed and can be undone. A paused rollback stays: neither version is known to work."""
         spec = self._workload.spec
@@ -502,7 +506,8 @@ class ServiceActuator:
         """The new tasks that skep monitors because Swarm does not: after a change of Mode, or from 0 replicas."""
         if service_spec.tolerates_failures(self._workload.spec.updating) or not self._is_incomplete(found):
             return ()
-        return service_undo.unmonitored(found, tasks, self._workload.accepted_s)
+        new = service_undo.unmonitored(found, tasks, self._workload.accepted_s)
+        return [t for t in new if t.state != "complete" or not self._workload.spec.restart.may_complete]
 
     def _fails_to_start(self, found: Service, tasks: Sequence[Task]) -> bool:
         return service_undo.fails_to_start(found, tasks, self._unmonitored(found, tasks))

@@ -31,7 +31,7 @@ from skep.model.engine import PinnedImage, Service, Task
 from skep.model.errors import RecreateRequiredError
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import NoteKind, Reason
-from skep.model.service_drain import halts_on_failure, is_halted, is_updating, leaving, returned
+from skep.model.service_drain import halts_on_failure, is_updating, leaving
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Desired, Entry, Health, Member, Observed, Phase, Record
 from skep.planner import service_spec, stack_service
@@ -222,9 +222,7 @@ class StackServiceActuator(ServiceActuator):
         found = await self._find(engine, self._workload)
         if found is None:
             return Observed(deployed_elsewhere=self._notice("removed", ()) if self._deploy.yielded else "")
-        state = "updating" if is_halted(found) else found.update_state
-        found = replace(found, spec=returned(found.spec, await drained_nodes(engine, found)), update_state=state)
-        tasks = service_status.current_run(found, await engine.tasks({"service": [found.id]}))
+        found, tasks = await self._with_tasks(engine, found)
         self.tasks, self.template = tuple(tasks), found.template
         spec = stack_service.with_mode_of(self._workload.spec, found.spec)
         nodes = await engine.nodes() if service_status.needs_nodes(spec, found, tasks) else ()
@@ -236,8 +234,9 @@ class StackServiceActuator(ServiceActuator):
         if is_job(found.spec) and not changed:
             return Observed((member,))
         interrupted = service_status.is_interrupted(found, tasks, nodes)
-        # Swarm also pauses an update if a task exits with code 0, and keeps the state of an earlier rollback.
-        if state in service_status.UNDONE and not interrupted and (changed or not counts.is_through):
+        # A rollback to the desired spec has undone another tool's update, not this release.
+        is_restored = found.update_state in ("rollback_started", "rollback_completed") and not changed
+        if found.update_state in service_status.UNDONE and not interrupted and not is_restored:
             detail = member.detail or found.update_message
             member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=detail)
         is_urgent = counts.trouble.kind is NoteKind.IMAGE_PULL_FAILED

@@ -154,7 +154,7 @@ _DEFAULTS = {
 }
 """Values that the engine reports for fields that were left out. It reports all of these fields in lower case."""
 
-_ZERO_IS_A_VALUE = (".Replicas", ".Parallelism", ".Monitor", ".Init", ".StopGracePeriod", ".RestartPolicy.Delay")
+_ZERO_IS_A_VALUE = (".Replicas", ".Parallelism", ".Init", ".StopGracePeriod", ".RestartPolicy.Delay")
 """Fields for which zero or false differs from the default."""
 
 _USER_MAPS = frozenset({"Labels", "Sysctls", "Options", "DriverOpts"})

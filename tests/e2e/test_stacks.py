@@ -1,0 +1,212 @@
+"""Stacks on a Swarm of three nodes, deployed in turn by the Docker CLI and by skep."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.e2e.conftest import MakeSkep
+from tests.e2e.machine import ask, docker
+from tests.e2e.specs import document, quickstart
+from tests.e2e.waiting import WITHIN_S, eventually
+from tests.e2e.world import World
+
+pytestmark = pytest.mark.docker
+
+IMAGE = "skep/web:1"
+WAIT = ("--wait", "--timeout", f"{WITHIN_S:g}s")
+LOCAL_IMAGES = ("--resolve-image", "never")
+
+
+@pytest.fixture(scope="module")
+def swarm(make_skep: MakeSkep) -> Iterator[World]:
+    skep = make_skep()
+    groups = "---\n".join(document(quickstart(skep), f"ID: {name}") for name in ("managers", "workers"))
+    skep.apply(groups)
+    yield World(skep)
+    skep.stop()
+    skep.engine.docker("rm", "-fv", *(machine.id for machine in World(skep).machines()))
+
+
+@dataclass
+class Stack:
+    """A stack whose file is written before each command."""
+
+    world: World
+    folder: Path
+    name: str
+    services: dict[str, Any]
+    objects: dict[str, Any] = field(default_factory=dict)
+
+    def file(self) -> str:
+        path = self.folder / "stack.yml"
+        path.write_text(json.dumps({"version": "3.9", "services": self.services, **self.objects}))
+        return str(path)
+
+    def docker(self, *arguments: str) -> str:
+        return docker(self.world.manager(), *arguments)
+
+    def deploy_with_docker(self) -> None:
+        self.docker("stack", "deploy", "-c", self.file(), *LOCAL_IMAGES, self.name)
+
+    def deploy(self, *options: str, code: int = 0) -> str:
+        done = self.world.skep.call("stack", "deploy", "-c", self.file(), *LOCAL_IMAGES, *WAIT, *options, self.name)
+        assert done.returncode == code, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    def tasks(self, state: str = "") -> set[str]:
+        """The IDs of the tasks in this state. By default all, so that even a pending replacement shows."""
+        tasks = ask(self.world.manager(), "/tasks", {"label": [f"com.docker.stack.namespace={self.name}"]})
+        return {task["ID"] for task in tasks if state in ("", task["Status"]["State"])}
+
+    def spec(self, service: str) -> Any:
+        return self.world.services()[f"{self.name}_{service}"]["Spec"]
+
+    def reasons(self, service: str) -> set[str]:
+        [view] = [view for view in self.world.skep.views() if view["name"] == f"{self.name}_{service}"]
+        return {condition["reason"] for condition in view["conditions"]}
+
+    def exec(self, service: str, *command: str) -> str:
+        return self.world.skep.run("exec", f"{self.name}_{service}", "--", *command)
+
+    def remove(self) -> None:
+        self.world.skep.run("stack", "rm", self.name, *WAIT)
+
+
+def service(script: str = "", **deploy: object) -> dict[str, Any]:
+    """A web server, or a shell script. It needs no virtual IP, because some kernels lack IPVS."""
+    command = {"entrypoint": ["sh", "-c", script]} if script else {}
+    return {"image": IMAGE, **command, "deploy": {"endpoint_mode": "dnsrr", **deploy}}
+
+
+def shop(swarm: World, folder: Path, name: str) -> Stack:
+    """Three web replicas with a config and a secret, and an agent on each node."""
+    (folder / "page").write_text("first")
+    (folder / "key").write_text("s3cret")
+    web = service(replicas=3, update_config={"parallelism": 0, "monitor": "1s"})
+    web |= {"configs": ["page"], "secrets": ["key"], "volumes": ["data:/data"]}
+    agent = service("echo started; trap exit TERM; sleep 9999 & wait", mode="global") | {"networks": ["outside"]}
+    objects = {
+        "configs": {"page": {"file": "page"}},
+        "secrets": {"key": {"file": "key"}},
+        "volumes": {"data": {}},
+        "networks": {"outside": {"external": True, "name": "host"}},
+    }
+    return Stack(swarm, folder, name, {"web": web, "agent": agent}, objects)
+
+
+def test_skep_and_docker_take_over_from_each_other_without_restarts(swarm: World, tmp_path: Path) -> None:
+    stack, skep = shop(swarm, tmp_path, "shop"), swarm.skep
+    stack.deploy_with_docker()
+    eventually(lambda: len(stack.tasks("running")), 6)
+    first = stack.tasks()
+
+    skep.run("apply", "-f", stack.file(), "--stack", "shop", "--adopt", *WAIT)
+    assert "skep.uid" in stack.spec("web")["Labels"]
+    assert stack.tasks() == first
+
+    stack.services["web"]["environment"] = {"RELEASE": "2"}
+    stack.deploy()
+    second = stack.tasks()
+    assert (len(stack.tasks("running") - first), len(stack.tasks("running") & first)) == (3, 3)
+
+    stack.deploy_with_docker()
+    eventually(lambda: "DeployedElsewhere" in stack.reasons("web") & stack.reasons("agent"), True)
+    assert stack.exec("web", "cat", "/run/secrets/key") == "s3cret"
+    assert skep.run("workload", "logs", "shop_agent").count("started") == 3
+    assert "DeployedElsewhere" in skep.run("events")
+    assert "skep.uid" not in stack.spec("web")["Labels"]
+
+    stack.deploy()
+    assert "skep.uid" in stack.spec("web")["Labels"]
+    assert stack.tasks() == second
+    stack.remove()
+
+
+@pytest.mark.slow
+def test_a_stack_is_changed_rolled_back_and_pruned(swarm: World, tmp_path: Path) -> None:
+    stack = shop(swarm, tmp_path, "changes")
+    stack.deploy()
+    created = stack.tasks()
+    stack.deploy_with_docker()
+    stack.deploy()
+    assert stack.tasks() == created
+
+    (tmp_path / "page").write_text("second")
+    stack.deploy()
+    assert stack.exec("web", "cat", "/page") == "second"
+
+    (tmp_path / "page").write_text("third")
+    stack.services["agent"]["image"] = "localhost:9/missing:1"
+    assert "No such image" in stack.deploy("--rollback-on-failure", code=1)
+    eventually(lambda: stack.spec("agent")["TaskTemplate"]["ContainerSpec"]["Image"], IMAGE)
+    swarm.skep.await_converged()
+    assert stack.exec("web", "cat", "/page") == "second"
+
+    del stack.services["agent"]
+    assert "changes_agent" in stack.deploy()
+    assert "changes_agent" in swarm.services()
+    stack.deploy("--prune")
+    assert "changes_agent" not in swarm.services()
+    stack.remove()
+
+
+@pytest.mark.slow
+def test_completed_tasks_run_again_only_after_a_change(swarm: World, tmp_path: Path) -> None:
+    services = {
+        "replicated": service("true", mode="replicated-job", replicas=2),
+        "global": service("true", mode="global-job"),
+        "none": service("true", restart_policy={"condition": "none"}),
+        "retried": service("true", restart_policy={"condition": "on-failure"}),
+        "server": service(restart_policy={"condition": "on-failure"}),
+    }
+    stack = Stack(swarm, tmp_path, "jobs", services)
+    stack.deploy_with_docker()
+    eventually(lambda: (len(stack.tasks("complete")), len(stack.tasks("running"))), (7, 1))
+    first = stack.tasks()
+    stack.deploy("--adopt")
+    stack.deploy()
+    assert stack.tasks() == first
+
+    for one in services.values():
+        one["environment"] = {"RUN": "2"}
+    stack.deploy()
+    assert len(stack.tasks("complete") - first) == 7
+    second = stack.tasks()
+    stack.deploy()
+    assert stack.tasks() == second
+    stack.remove()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["replicated-job", "global-job", "replicated"])
+@pytest.mark.parametrize("policy", [{"condition": "none"}, {"condition": "on-failure", "max_attempts": 1}])
+def test_a_failed_task_fails_the_deploy_and_is_retried(swarm: World, tmp_path: Path, mode: str, policy: Any) -> None:
+    task = service("exit 3", mode=mode, restart_policy={**policy, "delay": "1s"})
+    stack = Stack(swarm, tmp_path, f"{mode}-{policy['condition']}", {"task": task})
+    assert "non-zero exit (3)" in stack.deploy(code=1)
+    first = stack.tasks()
+    assert "non-zero exit (3)" in stack.deploy(code=1)
+    assert stack.tasks("failed") - first
+    task["entrypoint"] = ["true"]
+    stack.deploy()
+    stack.remove()
+
+
+@pytest.mark.slow
+def test_drift_is_repaired_and_a_drain_moves_replicas(swarm: World, tmp_path: Path) -> None:
+    stack = Stack(swarm, tmp_path, "drift", {"web": service(replicas=3, update_config={"order": "start-first"})})
+    stack.deploy()
+    first = stack.tasks()
+    stack.docker("service", "update", "--detach", "--label-add", "by=hand", "drift_web")
+    eventually(lambda: "by" in stack.spec("web")["Labels"], False)
+    worker = next(node["Hostname"] for node in swarm.nodes() if not node["ManagerStatus"])
+    swarm.skep.run("drain", worker, *WAIT)
+    swarm.skep.run("activate", worker)
+    stack.deploy()
+    assert len(stack.tasks("running") & first) == 2
+    assert stack.spec("web")["TaskTemplate"]["Placement"] == {}
+    stack.remove()
