@@ -204,7 +204,7 @@ def test_drift_is_repaired_and_a_drain_moves_replicas(swarm: World, tmp_path: Pa
     stack.docker("service", "update", "--detach", "--label-add", "by=hand", "drift_web")
     eventually(lambda: "by" in stack.spec("web")["Labels"], False)
     worker = next(node["Hostname"] for node in swarm.nodes() if not node["ManagerStatus"])
-    swarm.skep.run("drain", worker, *WAIT)
+    swarm.skep.run("drain", worker)
     swarm.skep.run("activate", worker)
     stack.deploy()
     assert len(stack.tasks("running") & first) == 2

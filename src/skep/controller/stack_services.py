@@ -177,8 +177,9 @@ class StackServices:
             return record
         if document.owner and document.owner.image and not is_due(document, record, spec.image):
             return record  # a rollback of the stack has pinned it
-        was_elsewhere = not record.claimed or record.yielded == record.observed_generation
-        if not is_due(document, record, spec.image) and not (was_elsewhere and workload.is_asked_anew):
+        takes_over = workload.is_asked_anew and (not record.claimed or record.yielded == record.observed_generation)
+        is_rollback = document.owner is not None and document.owner.image is not None
+        if not is_due(document, record, spec.image) and (is_rollback or not takes_over):
             return record
         live = await service_named(engine, spec.name)
         resolve = record.claimed and is_awaited(document, record)
