@@ -1,6 +1,7 @@
 """Stacks on one plain Engine. It runs in a machine, so skep has no access to its files."""
 
 import asyncio
+import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -8,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from skep.docker.data_volumes import ID_LABEL
 from skep.docker.node_image import build_example_image
+from skep.model.stack import NAMESPACE_LABEL
 from tests.e2e.proxied import IMAGE, ProxiedSkep
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines.host import HostEngine
@@ -142,6 +145,7 @@ def test_a_stack_survives_a_prune_and_restarts(site: Site) -> None:
     site.deploy()
     assert site.docker("ps", "-q") == before
 
+    site.docker("run", "-d", IMAGE, "sleep", "1000")  # prolongs the shutdown, so that skep sees db exit with code 0
     site.skep.engine.docker("restart", "-t", "60", site.machine)
     running = ("sh", "-c", "docker ps -q | wc -l")
     eventually(lambda: site.on_host(*running), "2")
@@ -171,11 +175,38 @@ services:
     shm_size: 8m
     security_opt: ["no-new-privileges:true"]
     secrets: [password]
+  gateway: {{image: "{IMAGE}", networks: [inner, outer]}}
+networks:
+  inner: {{name: app}}
+  outer: {{name: bridge, external: true}}
 secrets:
   password: {{file: password}}
 """)
+    assert "eth1" in site.run("gateway", "cat /proc/net/dev")
     assert "eth0" not in site.run("tool", "cat /proc/net/dev")
     assert site.run("tool", "test -c /dev/sensor && cat /run/secrets/password") == PASSWORD
     assert "size=1024k" in site.run("tool", "grep ' /run ' /proc/mounts")
     assert "size=8192k" in site.run("tool", "grep /dev/shm /proc/mounts")
     assert site.run("tool", "grep NoNewPrivs /proc/1/status").endswith("1")
+
+
+@pytest.mark.slow
+def test_a_lost_state_directory_restarts_nothing(site: Site) -> None:
+    site.deploy()
+    before = site.docker("ps", "-aq")
+    site.skep.kill()
+    shutil.rmtree(site.skep.state)
+    site.skep.start()
+    site.deploy()
+    assert site.docker("ps", "-aq") == before
+
+
+@pytest.mark.slow
+def test_the_volumes_of_an_interrupted_deploy_are_not_used_or_left(site: Site) -> None:
+    for volume in ("skep.secret.shop_password", "skep.secret.shop_abandoned"):
+        site.docker("volume", "create", "--label", f"{ID_LABEL}=1", "--label", f"{NAMESPACE_LABEL}=shop", volume)
+        site.docker("create", "--name", f"{volume}.writer", "-v", f"{volume}:/volume", IMAGE)
+    site.deploy()
+    assert site.run("web", "cat /run/secrets/password") == PASSWORD
+    site.skep.run("stack", "rm", "--wait", "shop")
+    assert site.docker("volume", "ls", "-q") == "shop_data"

@@ -239,6 +239,10 @@ class Connection:
         self._negotiating = asyncio.Lock()
         self._failure: Exception | None = None
 
+    def duplicate(self) -> "Connection":
+        """A connection to the same engine that shares no sockets with this one. The caller closes it."""
+        return Connection(self.endpoint, 1, self._read_timeout_s, self._access)
+
     async def close(self) -> None:
         if self._session is not None:
             await self._session.close()

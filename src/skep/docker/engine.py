@@ -449,11 +449,17 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
         await self._http.close()
 
     async def started_s(self) -> float:
-        """The API has no uptime, but an engine recreates its default network when it starts."""
+        """The API has no uptime, but an engine recreates its default network when it starts.
+
+        An engine that is shutting down still serves its open connections. A new connection fails instead.
+        """
+        connection = self._http.duplicate()
         try:
-            return decode.unix_s((await self._http.read("read network bridge", "networks/bridge", _NetworkAge)).Created)
+            return decode.unix_s((await connection.read("read network bridge", "networks/bridge", _NetworkAge)).Created)
         except NotFoundError:
             return 0.0
+        finally:
+            await connection.close()
 
     async def info(self) -> EngineInfo:
         answer = await self._http.read("read the engine info", "info", decode.InfoAnswer)

@@ -205,7 +205,7 @@ def _networking(spec: WorkloadSpec) -> JsonObject:
             DriverOpts=dict(one.options),
         )
         for one in attachments_of(spec)
-        if one.options or one.name not in BUILTIN_NETWORKS
+        if one.options or one.name not in BUILTIN_NETWORKS or (spec.stack and one.name != spec.networks[0])
     }
     return {"EndpointsConfig": ends} if ends else {}
 
