@@ -5,9 +5,13 @@ Usage: python scripts/compare_stacks.py FOLDER...
 Each `expected.json` below a folder is one recording for the stack `st`. It has `files`, `environment`, `exit`,
 `networks`, `configs`, `secrets` and `services`. Paths use /STACK for its own folder and /PARENT for the one above.
 Exits 1 if skep refuses a file that Docker accepts, or sends something else.
+
+Docker overlooks a missing `${NAME?}` if another variable follows it, and skep does not. Such a recording is compared
+with the variable empty, and counted separately.
 """
 
 import json
+import re
 import sys
 from collections import Counter
 from collections.abc import Iterator
@@ -19,6 +23,8 @@ from skep.specs.compose.host import Host
 from skep.specs.compose.reader import Stack, create_requests, read_stack
 
 ABSENT = "(absent)"
+FILLER = "overlooked-variable"
+"""Stands for an empty value, which `${NAME:?}` would refuse. It is removed before comparing."""
 
 
 def read_recorded(folder: Path, recording: dict[str, Any]) -> Stack:
@@ -31,7 +37,7 @@ def read_recorded(folder: Path, recording: dict[str, Any]) -> Stack:
 
 def differences(folder: Path, recording: dict[str, Any], stack: Stack) -> dict[str, tuple[Any, Any]]:
     """Docker's value and skep's value for each path at which they differ."""
-    text = json.dumps(create_requests(stack.contents))
+    text = json.dumps(create_requests(stack.contents)).replace(FILLER, "")
     requests = json.loads(text.replace(str(folder), "/STACK").replace(f"{folder.parent}/", "/PARENT/"))
     return dict(found for kind, bodies in requests.items() for found in _compare(recording[kind], bodies, kind))
 
@@ -47,12 +53,17 @@ def _compare(docker: Any, skep: Any, path: str) -> Iterator[tuple[str, tuple[Any
         yield path, (docker, skep)
 
 
-def _verdict(file: Path) -> tuple[str, list[str]]:
-    recording = json.loads(file.read_text())
+def _verdict(file: Path, recording: dict[str, Any]) -> tuple[str, list[str]]:
     try:
         stack = read_recorded(file.parent, recording)
     except InvalidError as error:
-        return ("refused by both", []) if recording["exit"] else ("refused by skep", str(error).splitlines())
+        if recording["exit"]:
+            return "refused by both", []
+        if not (missing := re.findall(r"required variable (\w+) is", str(error))):
+            return "refused by skep", str(error).splitlines()
+        environment = recording.get("environment", {}) | dict.fromkeys(missing, FILLER)
+        verdict, details = _verdict(file, recording | {"environment": environment})
+        return verdict.replace("equal", "equal except for a required variable"), [*str(error).splitlines(), *details]
     if recording["exit"]:
         return "refused by Docker", []
     if recording.get("after_previous_case"):
@@ -67,7 +78,7 @@ def main(folders: list[str]) -> int:
     """Print each disagreement and the totals. Returns the exit code."""
     totals: Counter[str] = Counter()
     for file in sorted(file for folder in folders for file in Path(folder).resolve().rglob("expected.json")):
-        verdict, details = _verdict(file)
+        verdict, details = _verdict(file, json.loads(file.read_text()))
         totals[verdict] += 1
         if details:
             print(f"{file.parent.name}: {verdict}", *details, sep="\n  ")

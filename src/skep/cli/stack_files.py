@@ -23,7 +23,7 @@ DEFAULT_NAMES = tuple(
 """The names of a directory's stack file, in order of preference."""
 
 _FIRST_CONTENT = re.compile(r"^(?!---|%)( *)([^\s#])", re.MULTILINE)
-_STACK_KEY = r"""["']?(?:services|include)["']?[ \t]*:"""
+_STACK_KEY = r"""(?P<quote>["']?)(?:services|include)(?P=quote)[ \t]*:"""
 _FLOW_TOKEN = re.compile(rf"""(?P<key>{_STACK_KEY})|"(?:[^"\\]|\\.)*+"?|'[^']*'|#.*|[\w.-]+|[{{}}]""")
 
 

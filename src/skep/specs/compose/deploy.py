@@ -1,5 +1,6 @@
 """Builds the parts of a service spec that come from `deploy`, or from Compose's service-level equivalents."""
 
+import re
 from typing import Any
 
 from skep.model.json import Json, JsonObject
@@ -20,6 +21,7 @@ _EQUIVALENTS = {
     "mem_reservation": ("resources", "reservations", "memory"),
 }
 """Service-level keys of Compose, and the same setting below `deploy`."""
+_RESTART = re.compile(r"(no|false|always|unless-stopped|on-failure)(?::([0-9]{0,9}))?")
 _UPDATE = {"delay": "Delay", "failure_action": "FailureAction", "monitor": "Monitor"}
 
 
@@ -79,10 +81,14 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
             MaxAttempts=policy.get("max_attempts"),
             Window=policy.get("window"),
         )
-    name, attempts = service.get("restart", ("no", 0))
+    match = _RESTART.fullmatch(service.get("restart") or "no")
+    if match is None:
+        report.error(service.at("restart"), "must be no, always, unless-stopped, on-failure or on-failure:N")
+        return None
+    name, attempts = match[1], int(match[2] or 0)
     if name == "on-failure":
         return {"Condition": "on-failure", "MaxAttempts": attempts}
-    if name != "no":
+    if name in ("always", "unless-stopped"):
         return {"Condition": "any"}
     return {"Condition": "none"} if must_complete else None
 

@@ -70,7 +70,7 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
     }
     if any(_tmpfs_options(entry).keys() - _TMPFS_OPTIONS for entry in service.get("tmpfs", ())):
         report.warn(service.at("tmpfs"), "on a plain Engine, options other than size, mode and ro are ignored")
-    if "restart" in service and service["restart"][0] == "no":
+    if service.get("restart") in ("no", "false"):
         fields["Restart"] = "none"
         report.warn(service.at("restart"), "ignored on a Swarm; there, set deploy.restart_policy.condition to none")
     if bound := [port for port in service.get("ports", ()) if port.get("host_ip")]:

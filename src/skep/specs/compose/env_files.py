@@ -2,7 +2,7 @@
 
 import re
 from collections import ChainMap
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 
 from skep.specs.compose.report import CHARACTERS, VALUES, Place, Report
 from skep.specs.compose.variables import Variables
@@ -24,14 +24,7 @@ _ESCAPED = {"n": "\n", "r": "\r", "t": "\t", "$": "$$"}
 _QUOTED = re.compile(r"""(["']).*\1""")
 
 
-def parse_dotenv(
-    text: str,
-    file: str,
-    environment: Mapping[str, str],
-    found: dict[str, str],
-    report: Report,
-    complain: Callable[[Place, str], None],
-) -> None:
+def parse_dotenv(text: str, file: str, environment: Mapping[str, str], found: dict[str, str], report: Report) -> None:
     """Add the variables of a `.env` file to `found`. Values may be quoted, and may refer to earlier variables."""
     report.count(CHARACTERS, len(text), Place(file))
     variables = Variables(ChainMap(dict(environment), found), report)
@@ -41,7 +34,7 @@ def parse_dotenv(
         report.count(VALUES, 1, place)
         line += match[0].count("\n")
         if "\0" in match[0] or (match["other"] or "").strip()[:1] not in ("", "#"):
-            complain(place, "can't use this line: expected NAME=VALUE, with matching quotes")
+            report.error(place, "can't use this line: expected NAME=VALUE, with matching quotes")
         elif match["single"] is not None:
             found[match["name"]] = match["single"].replace("\\'", "'")
         elif match["double"] is not None:

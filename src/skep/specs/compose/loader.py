@@ -2,12 +2,13 @@
 
 import posixpath
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from functools import reduce
 
 from skep.specs.compose.env_files import parse_dotenv, parse_env_file
 from skep.specs.compose.host import STDIN, Files, Host, absolute
-from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
+from skep.specs.compose.merge import FILE_BACKED, OBJECT_KINDS, ComposeMerger, DockerMerger
 from skep.specs.compose.report import CHARACTERS, FILES, VALUES, Place, Report
 from skep.specs.compose.schema import STACK_FILE
 from skep.specs.compose.shapes import Context, Section
@@ -63,10 +64,11 @@ class Loader:
     def _variables(self, environment: Mapping[str, str], directory: str, sources: list[Section]) -> Variables:
         """The environment, with defaults from the given files or else from `.env`."""
         found: dict[str, str] = {}
-        complain = self._report.error if sources else self._report.warn
-        for source in sources or [Section(Place(), path=absolute(directory, ".env"))]:
-            if text := self._files.text(source["path"], source.place, required=bool(sources)):
-                parse_dotenv(text, self._files.name(source["path"]), environment, found, self._report, complain)
+        # Docker does not read .env, so a broken one must not stop a stack that Docker deploys.
+        with nullcontext() if sources else self._report.errors_as_warnings():
+            for source in sources or [Section(Place(), path=absolute(directory, ".env"))]:
+                if text := self._files.text(source["path"], source.place, required=bool(sources)):
+                    parse_dotenv(text, self._files.name(source["path"]), environment, found, self._report)
         implicit = frozenset(() if sources else found.keys() - environment.keys())
         return Variables({**found, **environment}, self._report, implicit)
 
@@ -165,7 +167,7 @@ class Loader:
     def _with_files(self, service: Section, variables: Variables) -> Section:
         """Fill in `environment` and `labels` from files and variables. Docker does this before it merges files."""
         service = service.without()
-        environment = self._with_defaults(service, "environment", "env_file")
+        environment = self._with_defaults(service, "environment")
         for name, value in list(environment.items()):
             place = environment.at(name)
             if value is None:
@@ -174,16 +176,16 @@ class Loader:
                     del environment[name]
             elif not value and self._host.environment.get(name):
                 self._report.differs(place, "the empty value stays empty", "takes the value from your environment")
-        labels = self._with_defaults(service, "labels", "label_file")
+        labels = self._with_defaults(service, "labels")
         labels.update({name: "" for name, value in labels.items() if value is None})
         service.update(environment=environment, labels=labels)
         return service
 
-    def _with_defaults(self, service: Section, key: str, files_key: str) -> Section:
+    def _with_defaults(self, service: Section, key: str) -> Section:
         """A copy of a mapping, with the entries of its files as defaults."""
         written = service.section(key)
         result = written.without()
-        for source in service.get(files_key, ()):
+        for source in service.get(FILE_BACKED[key], ()):
             required = source.get("required", True) and self._is_enabled(service)
             text = self._files.text(source["path"], source.at("path"), required=required)
             for name, value, place in parse_env_file(text or "", self._files.name(source["path"]), self._report):

@@ -7,6 +7,8 @@ from skep.specs.compose.report import VALUES, Place, Report
 from skep.specs.compose.shapes import Section
 
 OBJECT_KINDS = ("networks", "volumes", "configs", "secrets")
+FILE_BACKED = {"environment": "env_file", "labels": "label_file"}
+"""Mappings that also take entries from files. The position of such an entry has a line but no path."""
 
 Path = tuple[str, ...]
 """The keys that lead to a value, starting below the service or object."""
@@ -20,7 +22,9 @@ _DOCKER_IDENTITY = {"ports": "published", "volumes": "target", "configs": "sourc
 _COMMANDS = (("command",), ("entrypoint",))
 _HEALTH_TEST = ("healthcheck", "test")
 _STRING_MAPS = (("labels",), ("deploy", "labels"), ("sysctls",), ("logging", "options"))
-_ZERO_OVERRIDES = frozenset({"replicas", "parallelism", "max_attempts", "retries", "scale", "required", "soft", "hard"})
+_ZERO_OVERRIDES = frozenset(
+    {"replicas", "parallelism", "max_attempts", "retries", "scale", "cpus", "required", "soft", "hard"}
+)
 _HINT = "as in docker stack deploy; use !override to replace the earlier value"
 
 
@@ -43,6 +47,11 @@ class ComposeMerger:
 
     def service(self, base: Section, override: Section) -> Section:
         """Merge two definitions of a service."""
+        for key, files_key in FILE_BACKED.items():
+            if files_key in override.replaced and key in base:
+                from_files = [name for name, place in base[key].places.items() if not place.path]
+                base = base.without()
+                base[key] = base[key].without(*from_files)
         return self._section(base, override, ())
 
     def _object(self, base: Section, override: Section) -> Section:
@@ -79,9 +88,10 @@ class DockerMerger(ComposeMerger):
 
     def service(self, base: Section, override: Section) -> Section:
         """Merge two definitions of a service. Docker sorts the keyed lists even if only `base` has them."""
-        merged = super().service(base, override)
+        empty_lists = [key for key, value in override.items() if value == [] and key not in base]
+        merged = super().service(base, override.without(*empty_lists))
         for key, identity in _DOCKER_IDENTITY.items():
-            if base.get(key) and key not in override.replaced:
+            if key in base and key not in override.replaced:
                 entries = self._by(identity, base[key]) | self._by(identity, override.get(key, []))
                 merged[key] = [entries[one] for one in sorted(entries)]
         return merged
@@ -111,8 +121,7 @@ class DockerMerger(ComposeMerger):
         merged = super()._section(base, override, path)
         if path == ("logging",) and merged is not override and "options" not in {*base, *override.replaced}:
             return self._keep(base, merged, "options")
-        if len(path) == 2 and path[0] == "networks" and base.places and override.places:
-            merged["aliases"] = override.get("aliases", [])
+        if len(path) == 2 and path[0] == "networks" and base and override:
             return merged if "driver_opts" in override.replaced else self._keep(base, merged, "driver_opts")
         return merged
 
@@ -128,6 +137,10 @@ class DockerMerger(ComposeMerger):
     def _value(self, old: Any, new: Any, path: Path, place: Place) -> Any:
         if isinstance(new, Section) or path == ("devices",):
             return super()._value(old, new, path, place)
+        if path[0] == "networks":
+            if old and new == []:
+                self._report.warn(place, "drops the earlier aliases, as in docker stack deploy; repeat them here")
+            return new
         may_be_empty = path[:-1] in _STRING_MAPS or (isinstance(new, int) and path[-1] in _ZERO_OVERRIDES)
         if old and not new and not may_be_empty:
             self._report.warn(place, f"ignored: an empty, zero or false value does not override, {_HINT}")

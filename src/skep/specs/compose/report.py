@@ -1,7 +1,8 @@
 """Collects errors and warnings with their positions, and limits the work that a stack's files can cause."""
 
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
 from typing import NamedTuple, NoReturn
 
 from skep.model.errors import Fault, InvalidError, did_you_mean, shortened
@@ -67,6 +68,14 @@ class Report:
     def warn(self, place: Place, message: str) -> None:
         """Record a warning."""
         self._warnings[place.fault(message)] = None
+
+    @contextmanager
+    def errors_as_warnings(self) -> Iterator[None]:
+        """Turn the errors that are recorded within the block into warnings."""
+        earlier, self._errors = self._errors, {}
+        yield
+        self._warnings |= self._errors
+        self._errors = earlier
 
     def differs(self, place: Place, skep_does: str, docker_does: str) -> None:
         """Warn that Docker reads the same text differently."""

@@ -68,11 +68,11 @@ def ratio(text: str) -> float:
     return int(value) if value.is_integer() else value
 
 
-def nano_cpus(text: str) -> int:
-    """A number of CPUs, in billionths. Empty text means no limit."""
+def nano_cpus(text: str) -> int | None:
+    """A number of CPUs, in billionths. Empty text counts as unset."""
     if text and not _NUMBER.fullmatch(text):
         raise ValueError("must be a number of CPUs such as 0.5")
-    return _bounded(Decimal(text or 0) * NANO)
+    return _bounded(Decimal(text) * NANO) if text else None
 
 
 def size(text: str) -> int:

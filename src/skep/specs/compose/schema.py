@@ -3,7 +3,10 @@
 from skep.specs.compose import scalars, short_syntax
 from skep.specs.compose.mounts import read_mount
 from skep.specs.compose.ports import read_ports
+from skep.specs.compose.report import Place
 from skep.specs.compose.shapes import (
+    Context,
+    Section,
     Shape,
     choice,
     either,
@@ -19,6 +22,7 @@ from skep.specs.compose.shapes import (
     shorthand,
     text,
 )
+from skep.specs.compose.yaml_tree import Node
 
 _BOOLEAN = scalar(scalars.boolean)
 _INTEGER = scalar(scalars.integer)
@@ -109,7 +113,7 @@ _FILE_REFERENCE = record(
     required=("source",),
     lenient=True,
 )
-_ATTACHMENT = record(
+_ATTACHMENT_FIELDS = record(
     {"aliases": _STRINGS, "driver_opts": _OPTIONS}
     | _all_ignored(
         {
@@ -129,6 +133,15 @@ _ENV_FILE = record({"path": path, "required": _BOOLEAN, "format": text}, require
 _DEVICE = record({"source": text, "target": text, "permissions": text}, required=("source",))
 _ULIMIT = record({"soft": _INTEGER, "hard": _INTEGER}, required=("soft", "hard"))
 
+
+def _attachment(node: Node, place: Place, context: Context) -> Section:
+    """A service's network. When Docker merges files, `{}` clears the aliases but null keeps them."""
+    attachment: Section = _ATTACHMENT_FIELDS(node, place, context)
+    if node.value is not None:
+        attachment.setdefault("aliases", [])
+    return attachment
+
+
 _STACK_KEYS: dict[str, Shape] = {
     **dict.fromkeys(("image", "hostname", "isolation", "stop_signal", "user", "working_dir"), text),
     **dict.fromkeys(("init", "read_only", "stdin_open", "tty"), _BOOLEAN),
@@ -144,10 +157,9 @@ _STACK_KEYS: dict[str, Shape] = {
     "healthcheck": _HEALTHCHECK,
     "labels": _LABELS,
     "logging": record({"driver": text, "options": _OPTIONS}),
-    "networks": named(_ATTACHMENT, or_list=True),
-    "oom_score_adj": _INTEGER,
+    "networks": named(_attachment, or_list=True),
     "ports": read_ports,
-    "restart": short_syntax.restart,
+    "restart": text,
     "stop_grace_period": _DURATION,
     "sysctls": _OPTIONS,
     "ulimits": named(either(short_syntax.ulimit, _ULIMIT)),
@@ -177,6 +189,7 @@ _IGNORED_KEYS = _all_ignored(
         "container_name": "containers are named after the stack and the service",
         "expose": "services on the same network can reach all of each other's ports",
         "links external_links": "services on the same network reach each other by name or by network alias",
+        "oom_score_adj": "docker stack deploy does not send it either",
         "platform": "each node pulls the image for its own platform",
         "pull_policy pull_refresh_after": "use --resolve-image to control when a tag is looked up",
         "attach develop models provider post_start pre_stop use_api_socket": "only Docker Compose supports it",

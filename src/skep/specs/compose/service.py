@@ -29,7 +29,6 @@ _CONTAINER = {
     "extra_hosts": "Hosts",
     "isolation": "Isolation",
     "sysctls": "Sysctls",
-    "oom_score_adj": "OomScoreAdj",
 }
 _HEALTHCHECK = {
     "test": "Test",
@@ -92,6 +91,7 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
         **renamed(service, _CONTAINER),
         "Privileges": {"CredentialSpec": credentials, "SELinuxContext": None, "NoNewPrivileges": False},
         **omit_none(
+            DNSConfig=renamed(service, _DNS) if service.keys() & _DNS else None,
             Init=service.get("init"),
             StopGracePeriod=service.get("stop_grace_period"),
             Healthcheck=_healthcheck(service.get("healthcheck"), namespace.report),
@@ -99,7 +99,6 @@ def _container_spec(service: Section, namespace: Namespace) -> JsonObject:
         **omit_empty(
             Env=sorted(name if value is None else f"{name}={value}" for name, value in environment.items()),
             Mounts=[mount_body(mount, namespace) for mount in service.get("volumes", ())],
-            DNSConfig=renamed(service, _DNS),
             Secrets=_sorted(_references(service, "secrets", "SecretName", namespace), "SecretName"),
             Configs=_sorted(configs, "ConfigName"),
             CapabilityAdd=sorted(added),

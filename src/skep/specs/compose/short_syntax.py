@@ -11,7 +11,6 @@ _QUOTED = r"""'([^']*+)'|"((?:[^"\\]++|\\.)*+)"|\\(.)"""
 _WORD = re.compile(rf"""#[^\n]*|(?P<word>(?:[^ \t\r\n'"\\]+|{_QUOTED})+)|(?P<unclosed>['"\\])""", re.DOTALL)
 _QUOTED_PART = re.compile(_QUOTED, re.DOTALL)
 _BACKSLASH = re.compile(r"\\(.)", re.DOTALL)
-_RESTART = re.compile(r"(|no|false|always|unless-stopped|on-failure)(?::([0-9]{0,9}))?")
 _OCTAL = re.compile(r"(?:0o)?[0-7]{1,5}")
 
 
@@ -37,14 +36,6 @@ def _unquoted(match: re.Match[str]) -> str:
 def shell_test(node: Node, place: Place, context: Context) -> list[str]:
     """A health check that a shell runs."""
     return ["CMD-SHELL", text(node, place, context)]
-
-
-def restart(node: Node, place: Place, context: Context) -> tuple[str, int] | None:
-    """A restart policy and its maximum number of attempts."""
-    match = _RESTART.fullmatch(text(node, place, context))
-    if match is None:
-        raise ValueError("must be no, always, unless-stopped, on-failure or on-failure:N")
-    return ("no" if match[1] == "false" else match[1], int(match[2] or 0)) if match[1] else None
 
 
 def extra_hosts(node: Node, place: Place, context: Context) -> list[str]:

@@ -98,6 +98,13 @@ class _Scanner(Scanner):
         if self.reader.peek() not in "[{":
             super().save_possible_simple_key()
 
+    def scan_plain_spaces(self, indent: int, start_mark: Any) -> Any:
+        # A continuation line may have tabs after its indentation.
+        spaces = super().scan_plain_spaces(indent, start_mark)
+        while self.reader.column >= indent and self.reader.peek() in " \t":
+            self.reader.forward()
+        return spaces
+
     def scan_block_scalar_indentation(self) -> tuple[list[str], int, Any]:
         # Unlike ruamel, accept a first line that has only a few spaces.
         breaks, indent = [], 0
@@ -139,6 +146,8 @@ class _TreeBuilder:
         tag = str(event.tag or "")
         if tag and tag not in (RESET, OVERRIDE) and not tag.startswith(_STANDARD_TAG):
             self._report.warn(place, "an unknown YAML tag is ignored; put a value that starts with ! in quotes")
+        if tag == f"{_STANDARD_TAG}binary":
+            self._report.error(place, "!!binary is not supported; write the value as text")
         if isinstance(event, events.ScalarEvent):
             plain = event.style is None and tag in ("", RESET, OVERRIDE, f"{_STANDARD_TAG}int", f"{_STANDARD_TAG}null")
             node = Node(None if plain and event.value in _NULL else event.value, place.line, plain, tag)
