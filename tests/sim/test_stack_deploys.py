@@ -146,9 +146,20 @@ async def test_a_failed_dependency_ends_the_deploy_and_deploying_again_retries(i
             assert message.startswith("service migrate: ")
             assert "exit (3)" in message
             assert set(it.images()) == {"migrate"}
-            assert ("shop", "DeployFailed") in await it.problems()
+            assert await it.problems() == [("shop_migrate", "RetriesExhausted")]
     await it.sim.converged(60)
     assert it.sim.world.running("shop_web") == 1
+
+
+@scenario
+async def test_skipped_services_become_the_stack_s_problem_once_the_cause_is_gone(it: Shop) -> None:
+    await it.send(service("db", MISSING), service("web", "web:1", HEALTHY_DB))
+    assert "No such image" in await it.message("DeployFailed")
+    it.sim.world.group("managers")[0].host.images[MISSING] = "sha256:3"
+    await it.sim.clock.sleep(60)
+    assert await it.problems() == [("shop", "DeployFailed")]
+    await it.core.retry(SHOP, "ann")
+    await it.sim.converged(60)
 
 
 @scenario

@@ -51,6 +51,7 @@ def test_every_field_survives_storage() -> None:
         ("Services/db/EngineOnly/Privileged", "yes", "Services.db.EngineOnly.Privileged: must be"),
         ("Services/db/DependsOn", {"wep": {}}, "is not a service of the stack; did you mean web?"),
         ("Services/db/DependsOn", {"web": {}}, "forms a cycle: db -> web -> db"),
+        ("Services/web/DependsOn/db/Condition", "completed", "Services.db: another service waits for it to complete"),
         ("Networks/shop_default/Name", None, "Name: must be shop_default"),
         ("Configs/shop_site/Content", "hunter2!", "Content: must be base64"),
         ("Configs/shop_site/Spec/data", "hunter2", "send it as Content instead"),

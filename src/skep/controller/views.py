@@ -253,8 +253,11 @@ class ViewCache:
         self.changes.add(key)
         if entry := self._entries.get(key):
             entry.made = False
-            if entry.document.owner:
-                self._wake(Key(Kind.STACK, entry.document.owner.stack))
+            self._wake_stack(entry)
+
+    def _wake_stack(self, entry: _Entry) -> None:
+        if entry.document.owner:
+            self._wake(Key(Kind.STACK, entry.document.owner.stack))
 
     def looked(self, key: Key, now_s: float) -> None:
         """Record a reconcile without changes, and count down the time until the object is stable (W54)."""
@@ -263,6 +266,7 @@ class ViewCache:
             if entry.view and entry.view.unproven_s and entry.at_s is not None:
                 left_s = entry.view.unproven_s - (now_s - entry.at_s)
                 entry.view = replace(entry.view, unproven_s=max(0.0, left_s))
+                self._wake_stack(entry)
             entry.at_s = now_s
 
     def gone(self, key: Key) -> None:

@@ -188,9 +188,9 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
 
 
 def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
-    """A failed deploy is a problem of the stack only if it left services undeployed."""
+    """A failed deploy is a problem of the stack only if no failed workload explains it."""
     own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "ObjectMissing", "Held"}
-    if view.current < view.desired or any(service.life == "waiting" for service in view.members):
+    if not any(service.life == "failed" and service.health != "unknown" for service in view.members):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
 

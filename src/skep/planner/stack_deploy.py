@@ -31,6 +31,7 @@ OBJECT_ERROR_S = 30.0
 _WORKLOAD_ADVICE = re.compile(r" \([^()]*skep workload [^()]*\)")
 """The commands that a workload's message suggests. A stack has its own."""
 
+_MONITORING = "checking that it stays up"
 _AWAITED = {"started": "to start", "healthy": "to be healthy", "completed": "to complete"}
 
 
@@ -166,7 +167,7 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
     if facts.removed or not service.declared:
         is_added_since = 0 < facts.restores < service.generation
         if facts.removed or facts.prune or is_added_since or (view and view.removed):
-            return ServiceStatus(ServiceState.REMOVING, _activity(view) if view and view.removed else "")
+            return ServiceStatus(ServiceState.REMOVING, trouble(view) if view and view.removed else "")
         return ServiceStatus(ServiceState.ORPHANED, "no longer in the stack file")
     if service.conflict:
         return ServiceStatus(ServiceState.FAILED, service.conflict)
@@ -182,7 +183,7 @@ def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s:
     if not view.converged:
         return ServiceStatus(unready, _activity(view))
     if view.unproven_s and not facts.succeeded:
-        return ServiceStatus(unready, "checking that it stays up")
+        return ServiceStatus(unready, _MONITORING)
     return ServiceStatus(ServiceState.COMPLETED if 0 < view.desired <= view.completed else ServiceState.READY)
 
 
@@ -212,8 +213,13 @@ def trouble(view: KeyView) -> str:
 
 
 def _activity(view: KeyView) -> str:
-    steps = (*view.doing, *view.waiting) if _is_observed(view) else ()
-    return trouble(view) or next(iter(steps), f"{view.ready} of {view.desired} replicas are ready")
+    if not _is_observed(view):
+        return trouble(view)
+    if view.outdated:
+        counts = f"{view.outdated} of {view.current} replicas are outdated"
+    else:
+        counts = f"{view.ready} of {view.desired} replicas are ready" if view.ready < view.desired else _MONITORING
+    return trouble(view) or (*view.doing, *view.waiting, counts)[0]
 
 
 # --- Order

@@ -117,10 +117,14 @@ def _body_faults(spec: StackSpec, networks: list[str]) -> Iterator[Fault]:
 
 def _workload_faults(service: StackService, stack: StackSpec, path: str) -> list[Fault]:
     try:
-        count = workload_of(service, stack.name, stack.cluster).count
+        workload = workload_of(service, stack.name, stack.cluster)
     except InvalidError as error:
         return prefixed(error.faults, f"{path}.EngineOnly")
-    return [] if 0 <= count <= COUNT_MAX else [Fault(f"must have between 0 and {COUNT_MAX} replicas", path)]
+    awaited = {d.service for one in stack.contents.services for d in one.depends_on if d.condition == "completed"}
+    if service.name in awaited and workload.restart.policy == "always":
+        message = "another service waits for it to complete, but it always restarts. Set `restart` to no or on-failure"
+        return [Fault(message, path)]
+    return [] if 0 <= workload.count <= COUNT_MAX else [Fault(f"must have between 0 and {COUNT_MAX} replicas", path)]
 
 
 def _identity_faults(body: JsonObject, name: str, stack: str, path: str) -> Iterator[Fault]:

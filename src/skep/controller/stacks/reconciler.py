@@ -149,7 +149,8 @@ class StackReconciler:
         for service, view in unproven.items():
             if view.observed_age_s >= view.unproven_s:
                 self._workloads.changed(workload_key(key.name, service))
-        return None if plan.failure and not unproven else POLL_S
+        awaits_user = not facts.removed and (plan.failure or facts.paused)
+        return None if awaits_user and not unproven else POLL_S
 
     # --- Observing
 
