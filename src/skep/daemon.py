@@ -30,7 +30,6 @@ from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters, kind_of
 from skep.controller.event_watch import Wakeups
 from skep.controller.node_engines import NodeAccess
-from skep.controller.stacks.cluster import remove_all_objects
 from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import NodeImages, build_example_image
 from skep.docker.registry_auth import Logins
@@ -310,6 +309,8 @@ async def _docker_instances(
 
 
 async def _tear_down(settings: Settings) -> tuple[str, ...]:
+    from skep.controller.stacks.cluster import remove_all_objects  # noqa: PLC0415 - not needed to serve
+
     async with AsyncExitStack() as stack:
         store = SqliteStore(settings.state_dir / "skep.db")
         stack.push_async_callback(store.close)

@@ -43,12 +43,10 @@ from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
 from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
 from skep.controller.stack_services import ClientLogins, StackServices
-from skep.controller.stacks.cluster import StackClusters
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
-from skep.controller.stacks.reconciler import StackReconciler, WorkloadAccess
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
-from skep.controller.worker import KeyReconciler, WorkerPool
+from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult
@@ -77,6 +75,7 @@ from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
 
 if TYPE_CHECKING:
+    from skep.controller.stacks.reconciler import StackReconciler
     from skep.controller.stacks.requests import StackRequests
 
 FRESH_S = 1.0
@@ -246,8 +245,8 @@ class ControlPlane:
             self._reconcilers[kind] = Reconciler(
                 backend, self._catalog, records, self._event_log, actions, world.clock, world.rng
             )
-        self._stack_reconciler = self._new_stack_reconciler(records)
-        reconcilers: dict[Kind, KeyReconciler] = {**self._reconcilers, Kind.STACK: self._stack_reconciler}
+        self._stack_reconciler = None
+        reconcilers: dict[Kind, KeyReconciler] = {**self._reconcilers, Kind.STACK: LazyReconciler(self._stacks)}
         controllers = {
             kind: WorkerPool(kind, one, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache)
             for kind, one in reconcilers.items()
@@ -260,7 +259,10 @@ class ControlPlane:
             group.create_task(controller.run(), name=f"controller {kind}")
         group.create_task(watch.run(world.watched, controllers[Kind.GROUP].wake_all), name="watch")
 
-    def _new_stack_reconciler(self, records: RecordRepository) -> StackReconciler:
+    def _new_stack_reconciler(self, records: RecordRepository) -> "StackReconciler":
+        from skep.controller.stacks.cluster import StackClusters  # noqa: PLC0415 - not needed at start-up
+        from skep.controller.stacks.reconciler import StackReconciler, WorkloadAccess  # noqa: PLC0415
+
         world, name = self._world, self._options.controller
         clusters = StackClusters(self._catalog, self._topology, world.clusters, world.static, self._stack_objects, name)
         workloads = WorkloadAccess(self._views_of, self._spec_changed, self._reconciler(Kind.WORKLOAD).has_newer_image)
@@ -469,9 +471,9 @@ class ControlPlane:
             raise UnavailableError("skep is starting; try again in a moment")
         return self._reconcilers[kind]
 
-    def _stacks(self) -> StackReconciler:
+    def _stacks(self) -> "StackReconciler":
         if self._stack_reconciler is None:
-            raise UnavailableError("skep is starting; try again in a moment")
+            self._stack_reconciler = self._new_stack_reconciler(self._require_records())
         return self._stack_reconciler
 
     async def _workloads_of(self, key: Key) -> list[SpecDocument]:

@@ -9,6 +9,7 @@ import asyncio
 import math
 import random
 from collections import deque
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -96,6 +97,16 @@ class KeyReconciler(Protocol):
     """The reconciler of one kind of object."""
 
     async def reconcile(self, key: Key) -> ReconcileResult: ...
+
+
+class LazyReconciler:
+    """Gets its reconciler only when an object needs it."""
+
+    def __init__(self, get: Callable[[], KeyReconciler]) -> None:
+        self._get = get
+
+    async def reconcile(self, key: Key) -> ReconcileResult:
+        return await self._get().reconcile(key)
 
 
 class WorkerPool:

@@ -150,7 +150,7 @@ SIDE_RULES = {
     "RollFailed": Rule(
         AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
     ),
-    "Orphaned": Rule(NEVER, "runs services that are not in its file", "Deploy it with --prune.", next=""),
+    "Orphaned": Rule(NEVER, "has orphaned services", "To remove them, deploy with --prune.", next=""),
     "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
 }
 """Problems that even a ready object can have. Their IDs end with the reason."""

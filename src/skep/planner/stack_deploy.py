@@ -295,7 +295,7 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
         yield Condition(ConditionType.ROLLED_BACK, True, "RollFailed", facts.undone)
     unmanaged = () if plan.remove_unmanaged or facts.removed else facts.cluster.unmanaged
     if orphans := [*_named(plan.services, ServiceState.ORPHANED), *unmanaged]:
-        message = f"services that are not in the stack file: {', '.join(orphans)}. To remove them, deploy with --prune"
+        message = f"not in the stack file: {', '.join(orphans)}"
         yield Condition(ConditionType.UNOWNED, True, "Orphaned", message)
 
 
