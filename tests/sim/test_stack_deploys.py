@@ -130,7 +130,7 @@ async def test_services_are_deployed_in_the_order_of_their_dependencies(it: Shop
         ("Deployed", "generation 1: all services are ready"),
     ]
     assert await it.problems() == []
-    assert {one.stack for one in (await it.core.overview()).services} == {"shop"}
+    assert {(one.stack, one.ready) for one in (await it.core.overview()).services} == {("shop", 1)}
 
 
 @scenario
