@@ -18,6 +18,7 @@ OVERSIZED: dict[str, tuple[str, dict[str, str], str]] = {
         {},
         "values after",
     ),
+    "2,000 services": ("x-a: &a {image: a}\nservices:\n" + _repeat("  s#: *a\n", 2000), {}, "1000 services"),
     "merge keys": (f"x-a: &a {{{_repeat('k#: 1,', 1000)}}}\nx-b: {{<<: [{'*a,' * 1000}]}}", {}, "values after"),
     "doubling includes": (
         "include: [i0]",

@@ -76,6 +76,11 @@ def test_errors_do_not_quote_a_badly_written_password(password: str) -> None:
     assert "hunter2" not in str(errors(web("environment:", f"  PASSWORD: {password}")))
 
 
+def test_invisible_characters_are_named() -> None:
+    assert "1.yml:1: replace the no-break space with a space" in errors("name:\xa0shop\n" + web())
+    assert "carriage return" in read(web("env_file: a"), files={"a": "A=1\rB=2"}).warnings[0].message
+
+
 def test_everything_ignored_has_a_warning_with_its_line() -> None:
     text = web(
         "build: .",

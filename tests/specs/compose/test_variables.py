@@ -42,6 +42,7 @@ def test_aliased_values_are_substituted_once() -> None:
     ("dotenv", "expected"),
     [
         ("\ufeff# comment\r\n\r\nexport V = a b # comment\r\n", "a b"),
+        ("B=b\rV=$B\r", "b"),
         ("V=a#b", "a#b"),
         ("V= # comment", ""),
         ("V='$A\\n # x'", "$A\\n # x"),

@@ -29,7 +29,7 @@ def parse_dotenv(text: str, file: str, environment: Mapping[str, str], found: di
     report.count(CHARACTERS, len(text), Place(file))
     variables = Variables(ChainMap(dict(environment), found), report)
     line = 1
-    for match in _DOTENV_ENTRY.finditer(text):
+    for match in _DOTENV_ENTRY.finditer(text.replace("\r", "\n")):
         place = Place(file, line)
         report.count(VALUES, 1, place)
         line += match[0].count("\n")
@@ -57,6 +57,9 @@ def parse_env_file(text: str, file: str, report: Report) -> Iterator[tuple[str, 
         if not name or " " in name or "\t" in name:
             report.error(place, "expected NAME=VALUE, without export and without spaces before the =")
             continue
+        value = value.removesuffix("\r")
+        if "\r" in value:
+            report.warn(place, "a carriage return does not end a line; save the file with LF or CRLF line endings")
         if _QUOTED.fullmatch(value):
             report.warn(place, "the quotes are part of the value, as in docker stack deploy")
         yield name, value if equals else None, place

@@ -15,7 +15,7 @@ from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.host import Files, Host
 from skep.specs.compose.loader import Loader
-from skep.specs.compose.report import Place, Report
+from skep.specs.compose.report import SERVICES, Place, Report
 from skep.specs.compose.service import stack_service
 from skep.specs.compose.shapes import Section
 from skep.specs.short_forms import name_fault
@@ -41,6 +41,7 @@ def read_stack(
         report.abort(Place(), "no stack file was given")
     sources = Files(host, report)
     project = Loader(host, sources, report, profiles).load(files, env_files)
+    report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
     depends_on = dependencies(project, report)
     awaited = {one.service for entries in depends_on.values() for one in entries if one.condition == "completed"}

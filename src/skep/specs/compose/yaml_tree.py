@@ -21,6 +21,7 @@ _TOO_DEEP = f"a stack file may have at most {DEPTH_MAX} levels"
 _STANDARD_TAG = "tag:yaml.org,2002:"
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
 _INDENT_OR_TAB = re.compile(r"^([ \t]++)(?![#\n\0])|\t", re.MULTILINE)
+_NO_BREAK_SPACE = re.compile(r"(?:^ *+-?|:)\xa0", re.MULTILINE)
 _INVALID_ESCAPE = re.compile("[\0\ud800-\udfff]")
 
 
@@ -45,13 +46,15 @@ class Node:
 def parse(text: str, file: str, report: Report) -> Node | None:
     """The first document of a file, or None after reporting a syntax error."""
     report.count(YAML_CHARACTERS, len(text), Place(file))
-    yaml = YAML(typ="safe", pure=True)
+    yaml = _Yaml(typ="safe", pure=True)
     yaml.Reader, yaml.Scanner = _TabReader, _Scanner
     try:
         return _TreeBuilder(yaml.parse(text), file, report).document()
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         report.error(Place(file, mark.line + 1 if mark else 0), f"invalid YAML: {_problem(error)}")
+        if space := _NO_BREAK_SPACE.search(text):
+            report.error(Place(file, text.count("\n", 0, space.end()) + 1), "replace the no-break space with a space")
     except ReaderError as error:
         report.error(Place(file, text.count("\n", 0, error.position) + 1), "invalid YAML: control character")
     except (YAMLError, ValueError, OverflowError, AssertionError):
@@ -67,6 +70,11 @@ def _problem(error: MarkedYAMLError) -> str:
         return "put a value that starts with ! in quotes"
     context = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
     return problem[:QUOTED_MAX] + context
+
+
+class _Yaml(YAML):
+    def official_plug_ins(self) -> list[str]:
+        return []  # ruamel would search the disk for them for every file
 
 
 class _TabReader(Reader):
