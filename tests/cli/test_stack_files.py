@@ -49,7 +49,7 @@ def test_directory_stands_for_one_stack_file(tmp_path: Path, capsys: pytest.Capt
         load_stack([str(tmp_path)], "st")
     (tmp_path / "compose.yaml").write_text(web("user: c"))
     assert container(load_stack([str(tmp_path)], "st"))["User"] == "c"
-    assert "to merge a.yml, compose.override.yaml as well" in capsys.readouterr().err
+    assert "to merge compose.override.yaml as well" in capsys.readouterr().err
 
 
 def test_bind_mounts_keep_a_linked_working_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -127,6 +127,6 @@ def _stack_file(path: str) -> str:
     if main is None and len(candidates) > 1:
         raise Failure(f"{path} contains several stack files; name the ones to use: {', '.join(map(str, candidates))}")
     main = main or candidates[0]
-    if others := [file.name for file in candidates if file != main]:
+    if others := [name for name in files if name != main.name and name.replace(".override", "") in DEFAULT_NAMES]:
         _warn(f"using {main}; to merge {', '.join(others)} as well, name each file")
     return str(main)

@@ -106,7 +106,7 @@ def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json
             report.warn(service.at(key), f"ignored on a Swarm; {hint}")
             yield field, value
         else:
-            report.warn(service.at(key), f"ignored: a Swarm has no such setting, and a plain Engine takes {supported}")
+            report.warn(service.at(key), f"ignored on a Swarm, and refused on a plain Engine, which takes {supported}")
 
 
 def _is_valid(field: str, value: Json, place: Place, report: Report) -> bool:
