@@ -431,6 +431,8 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/workloads/{name}/logs",
         "/v1/images/{which}",
         *(f"/v1/{kind}{rest}" for kind in ("groups", "workloads") for rest in KEY_PATHS),
+        *(f"/v1/stacks{rest}" for rest in KEY_PATHS if rest != "/{name}/scale"),
+        *(f"/v1/stacks/{{name}}/{rest}" for rest in ("deploy", "plan", "services", "logs")),
         "/submit",
         "/status",
         "/healthz",

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import click_parser, commands, wait
+from skep.cli import click_parser, commands, stack_tables, wait
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
@@ -195,6 +195,27 @@ def test_a_plan_shows_fields_restarts_and_totals(shell: Shell, front: StackFront
     check_golden("stack-plan", plan.out)
 
 
+@pytest.mark.parametrize(
+    ("name", "old", "new", "expected"),
+    [
+        ("Healthcheck.Interval", "1500000000", "120000000000", ": 1500ms -> 2m"),
+        ("Resources.Limits.MemoryBytes", "536870912", "1073741824", ": 512MiB -> 1GiB"),
+        ("Resources.Limits.NanoCPUs", "500000000", "2000000000", ": 0.5 CPU -> 2 CPU"),
+        ("Labels.Delay", "1000000000", "[{", ": 1000000000 -> [{"),
+        (
+            "Mounts",
+            '[{"Target":"/a"}]',
+            '[{"Target":"/a"},{"ReadOnly":true,"Target":"/b"}]',
+            " added: ReadOnly Target=/b",
+        ),
+        ("Configs", '[{"ConfigName":"a","File":{"Mode":256,"UID":"0"}}]', "", " removed: ConfigName=a Mode=0400"),
+    ],
+)
+def test_fields_are_shown_in_the_units_of_stack_files(name: str, old: str, new: str, expected: str) -> None:
+    field = {"field": name, "change": "changed", "old": old, "new": new, "secret": False}
+    assert stack_tables.field_lines(field) == [name + expected]
+
+
 def test_an_adoption_ends_with_its_totals(shell: Shell, front: StackFront) -> None:
     front.effects = StackPlanView(totals=StackTotalsView(adopted=14))
     assert shell.skep(*DEPLOY, "--adopt").out.endswith("14 services adopted, 0 restart\n")
@@ -235,7 +256,7 @@ def test_rm_continues_after_an_unknown_stack(shell: Shell, front: StackFront) ->
 
 REASON = "service web: exited with code 3"
 FAILED = Condition(ConditionType.PROGRESSING, False, "DeployFailed", REASON)
-ROLLED_BACK = Condition(ConditionType.ROLLED_BACK, True, "RollFailed", REASON)
+ROLLED_BACK = Condition(ConditionType.ROLLED_BACK, True, "RollFailed", f"generation 1 failed: {REASON}")
 
 
 def _stack(life: str, *conditions: Condition, generation: int = 1, detail: str = "") -> tuple[KeyView]:
@@ -248,7 +269,7 @@ def _stack(life: str, *conditions: Condition, generation: int = 1, detail: str =
 @pytest.mark.parametrize("quiet", [False, True])
 def test_a_wait_shows_each_service_unless_quiet(shell: Shell, front: StackFront, quiet: bool) -> None:
     front.script.extend([_stack("waiting", detail="waits for db"), _stack("ready")])
-    result = shell.skep(*DEPLOY, "--detach=false", f"--quiet={quiet}")
+    result = shell.skep(*DEPLOY, "--profile=debug", "--detach=false", f"--quiet={quiet}")
     assert (result.code, front.polls) == (0, 2)
     assert result.err == "" if quiet else "shop_web 0/1 Waiting: waits for db" in result.err
 
@@ -257,7 +278,10 @@ def test_a_wait_shows_each_service_unless_quiet(shell: Shell, front: StackFront,
     ("states", "error"),
     [
         ([_stack("failed", FAILED)], REASON),
-        ([_stack(life, ROLLED_BACK, generation=2) for life in ("deploying", "ready")], f"RolledBack: {REASON}"),
+        (
+            [_stack(life, ROLLED_BACK, generation=2) for life in ("deploying", "ready")],
+            f"RolledBack: {ROLLED_BACK.message}",
+        ),
         ([_stack("failed", ROLLED_BACK, FAILED, generation=2)], "The rollback did not complete"),
     ],
 )
@@ -272,3 +296,10 @@ def test_a_failed_deploy_shows_the_reason_and_last_output(
     assert (result.code, front.polls) == (1, len(states))
     assert error in result.err
     assert "\n  no such table\n" in result.err
+
+
+def test_a_wait_that_starts_during_a_rollback_fails(shell: Shell, front: StackFront) -> None:
+    rolling_back = Condition(ConditionType.PROGRESSING, True, "RollingBack")
+    front.script.append(_stack("deploying", ROLLED_BACK, rolling_back, generation=2))
+    front.script.append(_stack("ready", ROLLED_BACK, generation=2))
+    assert [shell.skep("wait", "shop").code for _ in range(2)] == [1, 0]

@@ -392,3 +392,15 @@ async def test_replicas_over_the_connection_limit_are_named(cluster: LogCluster)
 def test_an_invalid_cursor_is_rejected(cursor: str) -> None:
     with pytest.raises(InvalidError, match="Last-Event-ID"):
         decode_cursor(cursor)
+
+
+@scenario
+async def test_the_last_failure_outlives_a_workload_that_is_rolled_back(cluster: LogCluster) -> None:
+    server, container = cluster.server(), cluster.add("web.1")
+    container.write("no such table")
+    container.exit(failed=True)
+    await server.keep_last_failure("web")
+    cluster.deleted = True
+    batch = await (await server.open("web", LogOptions(), failed=True)).read(5)
+    assert batch
+    assert [(source.replica, line.text) for source, line in batch.lines] == [("web.1", "no such table")]

@@ -15,10 +15,8 @@ from starlette.types import Receive, Scope, Send
 from skep.api.control_plane_api import ControlPlaneApi, LogStream, until_stop
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.events import HEARTBEAT, HEARTBEAT_S
-from skep.api.stacks import select_services
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.logs import SECOND_NS, LogBatch, LogOptions
-from skep.model.spec import Key, Kind
 
 TAIL_MAX = 10**9
 TIME_NS_MAX = 2**63 - 1
@@ -27,7 +25,7 @@ UNIX_TIME = r"^[0-9]{1,12}(\.[0-9]{1,9})?$"
 Tail = Annotated[int | None, Query(ge=0, le=TAIL_MAX)]
 Since = Annotated[str, Query(json_schema_extra={"pattern": UNIX_TIME})]
 
-_STREAM: dict[int | str, dict[str, Any]] = {
+LOG_STREAM: dict[int | str, dict[str, Any]] = {
     200: {
         "description": "Server-sent events. `sources` lists the containers at the start. `lines` has a list of lines "
         "with `time`, `replica`, `node`, `id`, `stream` and `text`, and its event ID resumes the stream. `warning` has "
@@ -38,8 +36,10 @@ _STREAM: dict[int | str, dict[str, Any]] = {
 
 
 def logs_router(front: ControlPlaneApi) -> APIRouter:
-    """GET /v1/workloads/{name}/logs and /v1/stacks/{name}/logs."""
-    router = APIRouter(default_response_class=StreamingResponse, responses=COMMON_ERRORS | problems(404, 502) | _STREAM)
+    """GET /v1/workloads/{name}/logs."""
+    router = APIRouter(
+        default_response_class=StreamingResponse, responses=COMMON_ERRORS | problems(404, 502) | LOG_STREAM
+    )
 
     @router.get("/workloads/{name}/logs", operation_id="stream_logs", tags=["workloads"])
     async def logs(
@@ -53,37 +53,23 @@ def logs_router(front: ControlPlaneApi) -> APIRouter:
     ) -> StreamingResponse:
         """The output of a workload, or of one replica such as `web.3`. tail: the last lines of each container. since: a
         Unix time in seconds. failed: only the container that failed last; cannot be combined with follow."""
-        options = _options(tail, since, follow)
+        options = log_options(tail, since, follow)
         if failed and follow:
             raise InvalidError([Fault("cannot be combined with follow", "failed")])
-        return await _respond(request, front.logs(name, options, last_event_id, failed))
-
-    @router.get("/stacks/{name}/logs", operation_id="stream_stack_logs", tags=["stacks"])
-    async def stack_logs(
-        name: str,
-        request: Request,
-        service: Annotated[list[str], Query(default_factory=list)],
-        follow: bool = False,
-        tail: Tail = None,
-        since: Since = "0",
-        last_event_id: Annotated[str, Header()] = "",
-    ) -> StreamingResponse:
-        """The merged output of a stack's services. service: only this one; may be repeated. The other parameters work
-        as for a workload."""
-        options = _options(tail, since, follow)
-        selected = select_services(await front.view(Key(Kind.STACK, name)), service) if service else ()
-        return await _respond(request, front.stack_logs(name, [one.id for one in selected], options, last_event_id))
+        return await log_response(request, front.logs(name, options, last_event_id, failed))
 
     return router
 
 
-def _options(tail: int | None, since: str, follow: bool) -> LogOptions:
+def log_options(tail: int | None, since: str, follow: bool) -> LogOptions:
+    """Validate the query of a log request."""
     if not re.fullmatch(UNIX_TIME, since):
         raise InvalidError([Fault("must be a Unix time in seconds, such as 1800000000 or 1800000000.5", "since")])
     return LogOptions(tail, min(int(Decimal(since) * SECOND_NS), TIME_NS_MAX), follow)
 
 
-async def _respond(request: Request, opening: Coroutine[Any, Any, LogStream]) -> StreamingResponse:
+async def log_response(request: Request, opening: Coroutine[Any, Any, LogStream]) -> StreamingResponse:
+    """Open a log stream, and send it as server-sent events."""
     stream = await until_stop(request, opening)
     if stream is None:
         raise UnavailableError("skep is stopping; try again in a moment")

@@ -1,7 +1,7 @@
 """The routes of the HTTP API. Each route calls the control plane through `ControlPlaneApi`."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -10,6 +10,7 @@ from fastapi.responses import PlainTextResponse
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict
 from pydantic.alias_generators import to_pascal
+from starlette.types import Receive, Scope, Send
 
 from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal, may_change, until_stop, who
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
@@ -37,7 +38,6 @@ from skep.api.schemas import (
     answers,
 )
 from skep.api.server import BodyLimit
-from skep.api.stacks import stacks_router
 from skep.model.errors import Fault, InvalidError, NotReadyError
 from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind
@@ -243,9 +243,29 @@ class Image:
     image: str
 
 
+class _Application(FastAPI):
+    """Adds the routes of stacks on first use. Building them would make the API's start a third slower."""
+
+    add_stack_routes: Callable[[], None] | None = None
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope.get("path", "").startswith("/v1/stacks"):
+            self._complete()
+        await super().__call__(scope, receive, send)
+
+    def openapi(self) -> dict[str, Any]:
+        self._complete()
+        return super().openapi()
+
+    def _complete(self) -> None:
+        if self.add_stack_routes:
+            self.add_stack_routes()
+            self.add_stack_routes = None
+
+
 def create_api(front: ControlPlaneApi) -> FastAPI:
     """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
-    app = FastAPI(
+    app = _Application(
         title="skep",
         version=front.info().version,
         description="Declarative, self-healing Docker Swarms. The page docs/api.md explains it with examples.",
@@ -264,15 +284,23 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     app.include_router(stream_router(front), prefix="/v1")
     app.include_router(logs_router(front), prefix="/v1")
     app.include_router(overview_router(front), prefix="/v1")
-    for kind in Kind:
+    for kind in (Kind.GROUP, Kind.WORKLOAD):
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
-    app.include_router(stacks_router(front, reading.turn), prefix="/v1/stacks", tags=["stacks"])
+    app.add_stack_routes = lambda: _add_stack_routes(app, front, reading, listing)
     add_exec_routes(app, front)
     app.include_router(state_manager_router(front, reading))
     app.include_router(health_router(front))
     app.include_router(_document_router(app), prefix="/v1")
     return app
+
+
+def _add_stack_routes(app: FastAPI, front: ControlPlaneApi, reading: FileParser, listing: Listing) -> None:
+    from skep.api.stacks import deploy_router, services_router  # noqa: PLC0415 - slow to import
+
+    shared = (_reading_router(front, Kind.STACK, listing), _changing_router(front, Kind.STACK))
+    for router in (*shared, deploy_router(front, reading.turn), services_router(front)):
+        app.include_router(router, prefix="/v1/stacks", tags=["stacks"])
 
 
 def _document_router(app: FastAPI) -> APIRouter:

@@ -1,4 +1,4 @@
-"""The routes that only stacks have: deploying stack files, and listing services."""
+"""The routes that only stacks have: deploying stack files, listing services and reading their logs."""
 
 import asyncio
 import base64
@@ -8,11 +8,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated, Literal
 
-from fastapi import APIRouter, Query, Request
+from fastapi import APIRouter, Header, Query, Request
+from fastapi.responses import StreamingResponse
 from pydantic import Field
 
 from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.logs import LOG_STREAM, Since, Tail, log_options, log_response
 from skep.api.schemas import FILE_NAME_MAX, FILES_MAX, Body, FileBody, IfGeneration, StrictRoute, Why, answer, answers
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
@@ -91,18 +93,15 @@ class StackServiceView:
     replicas: tuple[MemberView, ...] = ()
 
 
-def stacks_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
-    """The routes below /v1/stacks/{name}. `parses` limits the threads that parse files."""
-    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404))
-    with_body = problems(409, 415, 502)
+def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
+    """POST /v1/stacks/{name}/deploy and /plan. `parses` limits the threads that parse files."""
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
     async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]]:
         async with parses:
             return await asyncio.to_thread(_read, name, body)
 
-    @router.post(
-        "/{name}/deploy", response_model=answer(StackDeployResult), operation_id="deploy_stack", responses=with_body
-    )
+    @router.post("/{name}/deploy", response_model=answer(StackDeployResult), operation_id="deploy_stack")
     async def deploy(name: str, body: StackDeployBody, request: Request) -> StackDeployResult:
         """Create or update a stack from stack files."""
         file, warnings = await read(name, body)
@@ -112,23 +111,51 @@ def stacks_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
         (change,) = await front.apply([file], who(request), options)
         return StackDeployResult(change, warnings)
 
-    @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack", responses=with_body)
+    @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack")
     async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
         """Preview a deploy without changing anything."""
         file, warnings = await read(name, body)
         (planned,) = await front.plan([file], ApplyOptions(Kind.STACK, body.adopt))
         return StackPlanResult(planned, warnings)
 
+    return router
+
+
+def services_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /v1/stacks/{name}/services and /logs."""
+    router = APIRouter(responses=COMMON_ERRORS | problems(404))
+
     @router.get("/{name}/services", response_model=answers(StackServiceView), operation_id="list_stack_services")
     async def services(name: str, service: Annotated[list[str], Query(default_factory=list)]) -> list[StackServiceView]:
         """List the services with their replicas. service: only this one; may be repeated."""
-        members = select_services(await front.view(Key(Kind.STACK, name)), service)
+        members = _select_services(await front.view(Key(Kind.STACK, name)), service)
         return await asyncio.gather(*(_service_view(front, member) for member in members))
+
+    @router.get(
+        "/{name}/logs",
+        operation_id="stream_stack_logs",
+        response_class=StreamingResponse,
+        responses=problems(502) | LOG_STREAM,
+    )
+    async def stack_logs(
+        name: str,
+        request: Request,
+        service: Annotated[list[str], Query(default_factory=list)],
+        follow: bool = False,
+        tail: Tail = None,
+        since: Since = "0",
+        last_event_id: Annotated[str, Header()] = "",
+    ) -> StreamingResponse:
+        """The merged output of a stack's services. service: only this one; may be repeated. The other parameters work
+        as for a workload."""
+        options = log_options(tail, since, follow)
+        selected = _select_services(await front.view(Key(Kind.STACK, name)), service) if service else ()
+        return await log_response(request, front.stack_logs(name, [one.id for one in selected], options, last_event_id))
 
     return router
 
 
-def select_services(stack: KeyView, names: Sequence[str]) -> Sequence[MemberView]:
+def _select_services(stack: KeyView, names: Sequence[str]) -> Sequence[MemberView]:
     """The services with these short or full names, or all if there are no names. Raises NotFoundError."""
     known = {member.id: member for member in stack.members} | {member.slot: member for member in stack.members}
     for name in names:
@@ -156,7 +183,7 @@ PARENTS_MAX = 32
 
 
 def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]]:
-    from skep.specs.compose.host import Host  # noqa: PLC0415 - would slow the server's start
+    from skep.specs.compose.host import Host  # noqa: PLC0415 - slow to import
     from skep.specs.compose.reader import read_stack  # noqa: PLC0415
 
     if body.directory and not posixpath.isabs(body.directory):

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from skep.blocking_http import read_json
 from skep.cli import tables
 from skep.cli.output import INDENT, Table, localised, plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
+    from typing import Any
 
     from skep.cli.tables import View
 
@@ -27,13 +29,9 @@ def plan_lines(plan: View) -> list[str]:
     _, *aligned = Table(("", "", "", ""), rows).lines()
     lines = []
     for row, one in zip(aligned, (*objects, *plan["services"]), strict=True):
-        lines += [row.removesuffix("  -").rstrip(), *(INDENT + plain(_field(field)) for field in one["fields"])]
+        fields = [line for field in one["fields"] for line in field_lines(field)]
+        lines += [row.removesuffix("  -").rstrip(), *(INDENT + plain(line) for line in fields)]
     return [INDENT + line for line in (*lines, *(f"Note: {plain(note)}" for note in plan["notes"]), _totals(plan))]
-
-
-def has_changes(plan: View) -> bool:
-    """Whether the deploy would change anything on the cluster."""
-    return any(one["change"] not in {"unchanged", "orphaned", "differs"} for one in plan["services"] + plan["objects"])
 
 
 def _object_effect(one: View) -> str:
@@ -48,14 +46,6 @@ def _service_effect(one: View) -> str:
     elif one["change"] == "removed" and one["replicas"]:
         effect = f"stops {_counted(one['replicas'], 'replica')}"
     return "; ".join(filter(None, (effect, one["note"])))
-
-
-def _field(field: View) -> str:
-    if field["secret"] or not (field["old"] or field["new"]):
-        return f"{field['field']} {field['change']}"
-    if field["change"] == "changed":
-        return f"{field['field']}: {field['old'] or '(none)'} -> {field['new'] or '(none)'}"
-    return f"{field['field']} {field['change']}: {field['new'] or field['old']}"
 
 
 def _totals(plan: View) -> str:
@@ -77,6 +67,69 @@ def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
+# --- Fields, in the units of stack files
+
+TIME_UNITS = (("h", 3600 * 10**9), ("m", 60 * 10**9), ("s", 10**9), ("ms", 10**6), ("ns", 1))
+SIZE_UNITS = (("GiB", 2**30), ("MiB", 2**20), ("KiB", 2**10), ("B", 1))
+DURATIONS = (
+    *(f"Healthcheck.{name}" for name in ("Interval", "Timeout", "StartPeriod", "StartInterval")),
+    *(f"{config}.{name}" for config in ("UpdateConfig", "RollbackConfig") for name in ("Delay", "Monitor")),
+    "RestartPolicy.Delay",
+    "RestartPolicy.Window",
+    "StopGracePeriod",
+)
+DEFAULT_PARTS = frozenset({"UID=0", "GID=0", "Mode=0444"})
+"""Docker writes these into every reference to a config or secret."""
+
+
+def field_lines(field: View) -> list[str]:
+    """Describe a changed field. For a list of objects, such as mounts, show only the removed and added entries."""
+    name, change = field["field"], field["change"]
+    old, new = _value(name, field["old"]), _value(name, field["new"])
+    if field["secret"] or not (old or new):
+        return [f"{name} {change}"]
+    before, after = _entries(old), _entries(new)
+    if before is not None and after is not None and set(before) != set(after):
+        removed = [f"{name} removed: {entry}" for entry in before if entry not in after]
+        return removed + [f"{name} added: {entry}" for entry in after if entry not in before]
+    return [
+        f"{name}: {old or '(none)'} -> {new or '(none)'}" if change == "changed" else f"{name} {change}: {new or old}"
+    ]
+
+
+def _value(name: str, text: str) -> str:
+    is_resource = name.startswith("Resources.")
+    if not (is_resource or name in DURATIONS) or not text.isdecimal() or text == "0":
+        return text
+    if name.endswith("NanoCPUs"):
+        return f"{int(text) / 10**9:.10g} CPU"
+    units = SIZE_UNITS if name.endswith("Bytes") else () if is_resource else TIME_UNITS
+    return next((f"{int(text) // size}{unit}" for unit, size in units if int(text) % size == 0), text)
+
+
+def _entries(text: str) -> list[str] | None:
+    """Each object of a JSON list as `NAME=VALUE` pairs, or None for any other text."""
+    try:
+        items = read_json(text.encode()) if text.startswith("[{") else None if text else []
+    except ValueError:
+        return None
+    if items is None or not all(isinstance(item, dict) for item in items):
+        return None
+    return [" ".join(part for part in _pairs(item) if part not in DEFAULT_PARTS) for item in items]
+
+
+def _pairs(item: dict[str, Any]) -> Iterator[str]:
+    for name, value in item.items():
+        if isinstance(value, dict):
+            yield from _pairs(value)
+        elif isinstance(value, list):
+            yield f"{name}={','.join(map(str, value))}"
+        elif name == "Mode" and isinstance(value, int):
+            yield f"{name}={value:04o}"
+        elif name != "com.docker.stack.namespace":
+            yield name if value is True else f"{name}={value}"
+
+
 # --- Status
 
 
@@ -88,7 +141,9 @@ def services(found: Sequence[View]) -> Table:
             one["image"],
             f"{one['ready']}/{one['desired']}",
             one["state"].capitalize(),
-            ",".join(dict.fromkeys(endpoint.rpartition(":")[2] for endpoint in one["endpoints"])),
+            ",".join(
+                sorted({address.rpartition(":")[2] for address in one["endpoints"]}, key=lambda port: (len(port), port))
+            ),
             localised(one["detail"]),
         )
         for one in found

@@ -79,7 +79,7 @@ def state_of(view: View) -> State:
         detail = next(failures, f"generation {view['generation']} is not reconciled yet")
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
-        return State("Ready", _rollback_detail(view))
+        return State("Ready", rollback_detail(view))
     found = {condition["type"]: condition for condition in view["conditions"]}
     for kind, status, word in PROBLEM_STATES:
         condition = found.get(kind)
@@ -100,17 +100,20 @@ def advice(view: View) -> str:
     """The suggested action for the object's state, or an empty string."""
     word = state_of(view).word
     text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
+    if word == "Failed" and (stack := view["name"] if view["kind"] == "stack" else view.get("stack")):
+        return f"Deploy a corrected file, or run `skep stack retry {stack}` or `skep stack rollback {stack}`."
     return text.format_map(view)
 
 
 def troubled_services(stack: View) -> list[str]:
     """The workloads of the services that are not ready, or that caused an automatic rollback."""
-    cause = _rollback_detail(stack)
-    failed = [one["id"] for one in stack["members"] if one["life"] == "failed" or f"service {one['slot']}:" in cause]
+    failed = [one["id"] for one in stack["members"] if one["life"] == "failed"]
+    if cause := rollback_detail(stack).partition(": service ")[2].partition(":")[0]:
+        failed = list(dict.fromkeys([f"{stack['name']}_{cause}", *failed]))  # the rollback may have removed it
     return failed or [one["id"] for one in stack["members"] if one["life"] in {"deploying", "degraded"}]
 
 
-def _rollback_detail(view: View) -> str:
+def rollback_detail(view: View) -> str:
     """Describe an automatic rollback of the last change, if there was one (W47)."""
     told = (c["message"] for c in view["conditions"] if c["type"] == "RolledBack" and c["status"])
     return plain(next((f"rolled back: {message}" for message in told), ""))

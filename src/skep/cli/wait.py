@@ -20,7 +20,7 @@ from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import Client
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
-from skep.cli.tables import objects, state_of, troubled_services
+from skep.cli.tables import objects, rollback_detail, state_of, troubled_services
 
 if TYPE_CHECKING:
     from skep.cli.tables import View
@@ -386,4 +386,10 @@ def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list
         hints = (similar_name(views.values(), key) for key in missing)
         hint = next(filter(None, hints), "; to wait for a deletion, add --gone")
         raise Failure(f"there is no {', no '.join(missing)}{hint}")
-    return [Goal(key, views[key]["generation"], gone=views[key]["removed"]) for key in named]
+    return [Goal(key, _awaited_generation(views[key]), gone=views[key]["removed"]) for key in named]
+
+
+def _awaited_generation(view: View) -> int:
+    """While skep rolls a stack back, the wait is for the failed deploy, so that it does not report a success."""
+    is_rolling_back = any(one["reason"] == "RollingBack" for one in view["conditions"]) and rollback_detail(view)
+    return int(view["generation"]) - bool(is_rolling_back and view["observedGeneration"] == view["generation"])

@@ -27,7 +27,7 @@ from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.exec_sessions import ExecSessions
 from skep.controller.group_readiness import GroupReadiness, KeyState
 from skep.controller.logs.connections import LogConnections
-from skep.controller.logs.stream import CanaryLog, MergedLog, WorkloadLogs
+from skep.controller.logs.stream import MergedLog, SavedLog, WorkloadLogs
 from skep.controller.machine_groups import GroupBackend
 from skep.controller.node_engines import NodeAccess, NodeEngines, Replicas
 from skep.controller.nodes import Nodes
@@ -265,7 +265,12 @@ class ControlPlane:
 
         world, name = self._world, self._options.controller
         clusters = StackClusters(self._catalog, self._topology, world.clusters, world.static, self._stack_objects, name)
-        workloads = WorkloadAccess(self._views_of, self._spec_changed, self._reconciler(Kind.WORKLOAD).has_newer_image)
+        workloads = WorkloadAccess(
+            self._views_of,
+            self._spec_changed,
+            self._reconciler(Kind.WORKLOAD).has_newer_image,
+            self._logs.keep_last_failure,
+        )
         return StackReconciler(self._catalog, records, self._event_log, clusters, workloads, world.clock, world.rng)
 
     def _backends(self, term: int) -> dict[Kind, Backend]:
@@ -580,7 +585,7 @@ class ControlPlane:
 
     async def logs(
         self, name: str, options: LogOptions, cursor: str = "", failed: bool = False
-    ) -> MergedLog | CanaryLog:
+    ) -> MergedLog | SavedLog:
         return await self._logs.open(name, options, cursor, failed)
 
     async def stack_logs(self, name: str, workloads: Sequence[str], options: LogOptions, cursor: str = "") -> MergedLog:

@@ -69,8 +69,8 @@ class _Listing:
 
 
 @dataclass(frozen=True, slots=True)
-class CanaryLog:
-    """The last lines of a failed canary, whose container has been removed. They are kept in memory only."""
+class SavedLog:
+    """The last lines of a failed container that has been removed, such as a canary. They are kept in memory only."""
 
     created_s: float
     sources: tuple[LogSource]
@@ -82,7 +82,7 @@ class CanaryLog:
         has_older = any(one.running and one.created_s <= self.created_s for one in replicas)
         return has_older and not any(one.failed for one in newer)
 
-    def part(self, options: LogOptions) -> "CanaryLog":
+    def part(self, options: LogOptions) -> "SavedLog":
         start = 0 if options.tail is None else max(0, len(self.lines) - options.tail)
         return replace(self, lines=[line for line in self.lines[start:] if line.time_ns >= options.since_ns])
 
@@ -99,19 +99,25 @@ class WorkloadLogs:
     def __init__(self, replicas: Replicas, connections: LogConnections, clock: Clock) -> None:
         self._replicas, self._connections, self._clock = replicas, connections, clock
         self._listings: WeakValueDictionary[str, _Listing] = WeakValueDictionary()
-        self._canaries: dict[str, CanaryLog] = {}
+        self._canaries: dict[str, SavedLog] = {}
+        self._rolled_back: dict[str, SavedLog] = {}
 
     async def open(
         self, name: str, options: LogOptions, cursor: str = "", failed: bool = False
-    ) -> "MergedLog | CanaryLog":
+    ) -> "MergedLog | SavedLog":
         """Start reading the logs of `web` or `web.3`. `failed` selects only the container that failed last."""
         positions = decode_cursor(cursor) if cursor else None
         listing = self._listing(name)
-        replicas = await listing.get(missing_ok=bool(cursor))
+        try:
+            replicas = await listing.get(missing_ok=bool(cursor))
+        except NotFoundError:
+            if failed and name in self._rolled_back:
+                return self._rolled_back[name].part(options)
+            raise
         if failed:
             if (canary := self._canaries.get(name)) and canary.is_last_failure(replicas):
                 return canary.part(options)
-            replicas = sorted((one for one in replicas if one.failed), key=lambda one: one.created_s)[-1:]
+            replicas = _last_failed(replicas)
         log = MergedLog(self._connections, self._clock, options, replicas, positions)
         if options.follow:
             log.watch(lambda age_s: listing.get(age_s, missing_ok=True))
@@ -139,16 +145,29 @@ class WorkloadLogs:
 
     async def keep_canary(self, workload: str, cluster: str, task: Task, node: Node | None) -> None:
         """Read the last lines of a failed canary before it is removed. Errors only leave the lines out."""
-        replica, lines = task_replica(workload, cluster, task, node), list[LogLine]()
+        await self._keep(self._canaries, workload, task_replica(workload, cluster, task, node), f"{workload}.canary")
+
+    async def keep_last_failure(self, workload: str) -> None:
+        """Read the last lines of a workload's failed container, before the rollback of its stack removes it."""
+        self._rolled_back.pop(workload, None)
+        with suppress(SkepError):
+            for replica in _last_failed(await self._listing(workload).get(missing_ok=False)):
+                await self._keep(self._rolled_back, workload, replica, replica.name)
+
+    async def _keep(self, kept: dict[str, SavedLog], workload: str, replica: Replica, name: str) -> None:
+        lines: list[LogLine] = []
         with closing(MergedLog(self._connections, self._clock, LogOptions(CANARY_LINES), [replica], None)) as log:
             while batch := await log.read(CANARY_TIMEOUT_S):
                 lines += [line._replace(text=line.text[:CANARY_LINE_LENGTH]) for _, line in batch.lines]
                 if batch.last:
                     break
-        source = LogSource(f"{workload}.canary", replica.node_name, "")
-        self._canaries[workload] = CanaryLog(task.created_s, (source,), lines)
-        if len(self._canaries) > CANARIES_MAX:
-            del self._canaries[next(iter(self._canaries))]
+        kept[workload] = SavedLog(replica.created_s, (LogSource(name, replica.node_name, ""),), lines)
+        if len(kept) > CANARIES_MAX:
+            del kept[next(iter(kept))]
+
+
+def _last_failed(replicas: Sequence[Replica]) -> Sequence[Replica]:
+    return sorted((one for one in replicas if one.failed), key=lambda one: one.created_s)[-1:]
 
 
 def _with_logs(replicas: Sequence[Replica]) -> dict[bytes, Replica]:

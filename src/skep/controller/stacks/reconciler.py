@@ -58,11 +58,13 @@ class WorkloadAccess:
 
     changed: wakes a workload after a write.
     has_newer_image: whether resolving its tag again would change its image.
+    keep_last_failure: saves the output of its failed container, before a rollback removes it.
     """
 
     views: Callable[[Sequence[SpecDocument]], Awaitable[Sequence[KeyView]]]
     changed: Callable[[Key], None]
     has_newer_image: Callable[[SpecDocument], Awaitable[bool]]
+    keep_last_failure: Callable[[str], Awaitable[None]]
 
 
 @dataclass(slots=True)
@@ -264,6 +266,8 @@ class StackReconciler:
         if not differs(target, spec, await self._images(document)):
             return False
         earlier, deploy = restored(target)
+        added = {one.name for one in spec.contents.services} - {one.name for one in earlier.contents.services}
+        await asyncio.gather(*(self._workloads.keep_last_failure(f"{spec.name}_{name}") for name in sorted(added)))
         author = Author(AUTHOR, self._clock.wall_s(), f"generation {document.generation} failed: {failure}")
         after = await self._catalog.undo(document, to_json(earlier), author, self._records.term, deploy)
         self._announce(after.key, "RolledBack", f"generation {after.generation} {attribution(AUTHOR, author.why)}")
