@@ -92,7 +92,7 @@ def _unset_paths(live: Json, ours: Json, path: str) -> Iterator[tuple[str, bool]
             continue
         if isinstance(mine, Mapping) and mine and name not in OPTION_MAPS:
             yield from _unset_paths(theirs, mine, where)
-        elif is_empty(mine):
+        elif is_empty(mine) and (name, mine) != ("Init", False):
             yield where, name in ours or name in _OPTIONAL
 
 
@@ -133,7 +133,7 @@ def _merged(live: Json, ours: Json, kept: Collection[str], path: str) -> Json:
     for name in dict.fromkeys((*theirs, *mine)):
         where, said, there = f"{path}.{name}", mine.get(name), theirs.get(name)
         is_kept = where in kept or not (name in mine or name in _OPTIONAL)
-        if name in theirs and (name == "Labels" or (is_kept and is_empty(said)) or _agrees(name, said, there)):
+        if name in theirs and (name == "Labels" or (is_kept and is_empty(said)) or _agrees(where, said, there)):
             merged[name] = there
         elif name == "Init" and said is False:
             merged[name] = False
@@ -142,9 +142,10 @@ def _merged(live: Json, ours: Json, kept: Collection[str], path: str) -> Json:
     return merged
 
 
-def _agrees(name: str, said: Json, there: Json) -> bool:
+def _agrees(path: str, said: Json, there: Json) -> bool:
+    name = path.rpartition(".")[2]
     if name not in _UNORDERED or not isinstance(said, list) or not isinstance(there, list):
-        return not drift(said, there, f".{name}")
+        return not drift(said, there, path)
     if name == "Constraints":
         return {constraint_parts(str(one)) for one in said} == {constraint_parts(str(one)) for one in there}
     return len(said) == len(there) and all(any(not drift(each, one) for one in there) for each in said)

@@ -64,6 +64,9 @@ OPTION_MAPS = ("Sysctls", "Options", "DriverOpts")
 """Maps that are compared and replaced as a whole. An empty value in them is significant."""
 _OPTION_PATHS = tuple(f".{name}" for name in OPTION_MAPS)
 
+_NULLABLE_PATHS = ("ContainerSpec.Init", "RestartPolicy.Delay")
+"""Fields in which false or 0 differs from no value."""
+
 FORMAT_LABEL = "skep.format"
 """The format that a service or container was written in; there was no such label before format 2."""
 
@@ -196,7 +199,7 @@ def with_removals(ours: JsonObject, live: JsonObject) -> JsonObject:
     ours, names = copy.deepcopy(ours), str(earlier).split(",")
     for name, parent, key in _optional_fields(ours):
         if name in names:
-            parent.setdefault(key, None)
+            parent.setdefault(key, {"CredentialSpec": None} if key == "Privileges" else None)
     return ours
 
 
@@ -562,7 +565,7 @@ def drift(ours: Json, live: Json, path: str = "") -> tuple[str, ...]:
 
     Keys that we do not set are ignored, such as engine defaults and other tools' labels. Lists are compared whole.
     """
-    if is_empty(ours) and is_empty(live):
+    if is_empty(ours) and is_empty(live) and not path.endswith(_NULLABLE_PATHS):
         return ()
     if isinstance(ours, Mapping) and not path.endswith(_OPTION_PATHS):
         theirs = live if isinstance(live, Mapping) else {}
