@@ -110,9 +110,9 @@ BAD_WORKLOADS = [
         ],
     ),
     (
-        WORKLOAD % "Restart: {MaxAttempts: -1, Window: 0s, Delay: 5s}",
+        WORKLOAD % "Restart: {MaxAttempts: -1, Window: 0s, Pause: 5s}",
         [
-            "a.yaml:4: Restart.Delay: unknown field; valid fields are Policy, MaxAttempts and Window",
+            "a.yaml:4: Restart.Pause: unknown field; valid fields are Policy, MaxAttempts, Window and Delay",
             "a.yaml:4: Restart.MaxAttempts: must not be negative",
             "a.yaml:4: Restart.Window: must be at least 1s",
         ],
@@ -121,7 +121,7 @@ BAD_WORKLOADS = [
         WORKLOAD % "Updating: {MaxSurge: -1, MaxUnavailable: 101%, MinReady: soon, Pace: 3}",
         [
             "a.yaml:4: Updating.Pace: unknown field; valid fields are MaxSurge, MaxUnavailable, MinReady,"
-            " ProgressDeadline, FailureAction and MaxFailureRatio",
+            " ProgressDeadline, FailureAction, MaxFailureRatio, Parallelism, Order, Delay and Monitor",
             "a.yaml:4: Updating.MaxSurge: must not be negative",
             'a.yaml:4: Updating.MaxUnavailable: must be a number of containers or a percentage from "0%" to "100%"',
             "a.yaml:4: Updating.MinReady: must be a number of seconds or a duration such as 10s or 1m30s",
@@ -220,7 +220,7 @@ BAD_WORKLOADS = [
             "a.yaml:5: Resources.Limits.Cpus: must be at least 0.001",
             "a.yaml:5: Resources.Limits.Memory: must be at least 4MiB",
             "a.yaml:5: Resources.Limits.Pids: must not be negative",
-            "a.yaml:6: Resources.Reservations.Pids: unknown field; valid fields are Cpus and Memory",
+            "a.yaml:6: Resources.Reservations.Pids: unknown field; valid fields are Cpus, Memory and Generic",
             "a.yaml:6: Resources.Reservations.Memory: must be a number of bytes or a size such as 512MiB or 1g",
             "a.yaml:6: Resources.Reservations.Cpus: must not be more than the limit",
         ],

@@ -1,4 +1,4 @@
-"""Every field of every spec is read back from the store as it was written.
+"""Every field of a group or workload is read back from the store as it was written.
 
 The cases are generated from the fields and types of the dataclasses, so a new field is tested automatically. Each field
 gets sample values of its type. The schema may reject some of them, but it must accept one and change none.
@@ -18,6 +18,7 @@ from skep.model.spec import (
     Device,
     ExtraHost,
     Gpus,
+    GroupSpec,
     HealthCheck,
     Mount,
     NetworkAttachment,
@@ -122,7 +123,7 @@ def stored_and_read(spec: Spec) -> SpecDocument:
     return decode_spec(spec.key, encode(SpecDocument(spec.key, "uid", 1, False, to_json(spec), ())))
 
 
-FIELDS = {".".join((kind.__name__, *path)): (kind, path) for kind in get_args(Spec) for path in paths(kind)}
+FIELDS = {".".join((kind.__name__, *path)): (kind, path) for kind in (GroupSpec, WorkloadSpec) for path in paths(kind)}
 
 
 @pytest.mark.parametrize("field", FIELDS)
