@@ -168,6 +168,7 @@ def test_engines_refuse_by_name(fields: dict[str, object], reason: str) -> None:
 def test_a_swarm_refuses_by_name() -> None:
     fields = {
         "ShmSize": "1g",
+        "Mounts": [{"Type": "image", "Source": "web:1", "Target": "/a"}],
         "SecurityOptions": ["no-new-privileges"],
         "PidMode": "host",
         "IpcMode": "host",

@@ -9,8 +9,8 @@ import pytest
 
 from skep.controller.revisions import changes, shown_spec
 from skep.model.errors import InvalidError
-from skep.model.spec import Mount, Port, WorkloadSpec
-from skep.model.stack import StackService
+from skep.model.spec import Mount, Port, StackSpec, WorkloadSpec
+from skep.model.stack import StackContents, StackData, StackService
 from skep.planner.service_spec import Names, config_names, render
 from skep.specs.canonical import from_json, hidden_faults, shown_text, to_json
 from skep.specs.parse import SourceFile, parse
@@ -210,3 +210,8 @@ def test_viewers_and_diffs_get_no_secret_values() -> None:
 def test_hashes_of_hidden_options_are_rejected_as_input() -> None:
     hidden = shown_spec(to_json(replace(with_secret("hunter1"), stack=None)), lambda _: "0" * 12)
     assert len(hidden_faults(*parse([SourceFile("a.json", hidden)]))) == 7
+
+
+def test_the_name_of_a_stacks_config_is_not_taken_for_a_file_mode() -> None:
+    stack = StackSpec("st", StackContents(configs=(StackData("st_Models", {"Name": "st_Models"}),)))
+    assert "st_Models" in shown_spec(to_json(stack), lambda _: "")

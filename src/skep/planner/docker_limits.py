@@ -142,6 +142,7 @@ def swarm_refusal(spec: WorkloadSpec) -> str:
         and spec.restart.attempts_max > 1,
         "GPUs: Swarm mode takes no requests for GPUs": spec.gpus is not None,
         "Ports.HostIP: Swarm mode publishes ports on all addresses": any(port.host_ip for port in spec.ports),
+        "Mounts: Swarm mode does not mount images": any(mount.type == "image" for mount in spec.mounts),
         "ShmSize: Swarm mode needs a tmpfs mount at /dev/shm instead": bool(spec.shm_size),
         "SecurityOptions: Swarm mode takes no security options": bool(spec.security_options),
         "PidMode: Swarm mode does not share process namespaces": spec.pid_mode is not None,

@@ -55,7 +55,8 @@ def with_octal_modes(canonical: str) -> str:
     spec = json.loads(canonical)
     if spec.get("Kind") == "stack":
         return canonical
-    files = [file for name in _FILES for file in spec.get(name.capitalize(), ()) if "Mode" in file]
+    files = [file for name in _FILES for file in spec.get(name.capitalize(), ())]
+    files = [file for file in files if isinstance(file, dict) and "Mode" in file]  # a stack has names here
     for file in files:
         file["Mode"] = shown(file["Mode"])
     return json.dumps(spec, ensure_ascii=False, separators=(",", ":")) if files else canonical
