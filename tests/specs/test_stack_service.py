@@ -22,6 +22,9 @@ RECORDED = {
     for body in json.loads(file.read_text()).get("services", ())
 }
 
+NONSENSE = {case for case in RECORDED if case.startswith("unusual-")}
+"""These cases test the reader with values such as a DNS server that is no address. They only have to be stored."""
+
 CANNOT_RUN = {
     "cpus-text-memory-512m-1-5g-reservation/st_a": "Reservations.Memory: must not be more than the limit",
     "merge/st_a": r"Constraints\[0\]: must start with node.id",
@@ -144,7 +147,7 @@ def meaning(body: Any) -> Any:
     return without_defaults(body)
 
 
-@pytest.mark.parametrize("case", sorted(BODIES.keys() - CANNOT_RUN.keys()))
+@pytest.mark.parametrize("case", sorted(BODIES.keys() - CANNOT_RUN.keys() - NONSENSE))
 def test_a_workload_can_say_what_the_service_says(case: str) -> None:
     assert meaning(rendered(as_user_spec(BODIES[case]))) == meaning(BODIES[case])
 
