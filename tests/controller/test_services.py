@@ -439,7 +439,7 @@ def test_a_service_that_others_made_is_adopted_as_it_is() -> None:
     told, sent = carried_out(live, rendered, "f2", adopt=True)
     assert sent == template
     assert [path for path in told if path.startswith("TaskTemplate")] == []
-    assert told[-1] == "keeps Hostname, StopGrace, LogDriver, EndpointSpec.Mode"
+    assert told[-1] == "keeps Hostname, StopGrace, Logging, EndpointMode"
 
 
 AMD64, ARM64 = ({"Architecture": name, "OS": "linux"} for name in ("amd64", "arm64"))

@@ -216,5 +216,6 @@ def test_hashes_of_hidden_options_are_rejected_as_input() -> None:
 
 
 def test_the_name_of_a_stacks_config_is_not_taken_for_a_file_mode() -> None:
-    stack = StackSpec("st", StackContents(configs=(StackData("st_Models", {"Name": "st_Models"}),)))
+    body: Any = {"Name": "st_Models", "Labels": {"com.docker.stack.namespace": "st"}}
+    stack = StackSpec("st", StackContents(configs=(StackData("st_Models", body),)))
     assert "st_Models" in shown_spec(to_json(stack), lambda _: "")
