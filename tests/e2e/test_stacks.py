@@ -1,6 +1,7 @@
 """Stacks on a Swarm of three nodes, deployed in turn by the Docker CLI and by skep."""
 
 import json
+from base64 import b64encode
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -210,3 +211,80 @@ def test_drift_is_repaired_and_a_drain_moves_replicas(swarm: World, tmp_path: Pa
     assert len(stack.tasks("running") & first) == 2
     assert stack.spec("web")["TaskTemplate"]["Placement"] == {}
     stack.remove()
+
+
+# --- Networks, configs, secrets and plans
+
+
+def deploy_as_planned(stack: Stack, *options: str) -> Any:
+    """Deploy, and require that the plan, the response and the replaced tasks agree."""
+    skep, running = stack.world.skep, stack.tasks("running")
+    command = ("stack", "deploy", "-c", stack.file(), *LOCAL_IMAGES, *options, stack.name)
+    [plan], [done] = skep.read(*command, "--dry-run"), skep.read(*command, *WAIT)
+    assert (plan["change"], plan["stack"]) == (done["change"], done["stack"])
+    assert len(running - stack.tasks("running")) == done["stack"]["totals"]["restarts"]
+    return done
+
+
+def object_names(stack: Stack) -> set[str]:
+    listing = ("ls", "--format", "{{.Name}}", "--filter", f"name={stack.name}_")
+    return {name for kind in ("network", "config", "secret") for name in stack.docker(kind, *listing).split()}
+
+
+def test_a_secret_rotates_and_its_value_is_written_nowhere(swarm: World, tmp_path: Path) -> None:
+    app = service(update_config={"monitor": "1s"}) | {"secrets": ["key"]}
+    stack, skep = Stack(swarm, tmp_path, "vault", {"app": app}, {"secrets": {"key": {"file": "key"}}}), swarm.skep
+    values, responses = (b"the-first-value", b"the-other-value"), []
+    for value in values:
+        (tmp_path / "key").write_bytes(value)
+        responses.append(deploy_as_planned(stack))
+    assert stack.exec("app", "cat", "/run/secrets/key").encode() == values[1]
+
+    skep.run("backup", str(tmp_path / "backup"))
+    written = [path.read_bytes() for path in (*skep.state.rglob("*"), skep.log, tmp_path / "backup") if path.is_file()]
+    written += [str(one).encode() for one in (responses, skep.read("events"), skep.read("stack", "history", "vault"))]
+    # The store encodes specs in base64, so a value could start at any of three offsets.
+    forms = [form for value in values for form in (value, b64encode(value), value.hex().encode())]
+    forms += [b64encode(form[offset:])[:-4] for form in forms for offset in range(3)]
+    assert any(b"vault_key-" in text for text in written)
+    assert [form for form in forms if any(form in text for text in written)] == []
+    stack.remove()
+    assert object_names(stack) == set()
+
+
+@pytest.mark.slow
+def test_plans_match_deploys_from_adoption_to_a_lost_state(swarm: World, tmp_path: Path) -> None:
+    stack, skep = shop(swarm, tmp_path, "plans"), swarm.skep
+    stack.deploy_with_docker()
+    eventually(lambda: len(stack.tasks("running")), 6)
+    assert "--adopt" in skep.call("stack", "deploy", "-c", stack.file(), "plans").stderr
+    totals = deploy_as_planned(stack, "--adopt")["stack"]["totals"]
+    assert (totals["adopted"], totals["restarts"]) == (2, 0)
+    assert deploy_as_planned(stack)["change"] == "unchanged"
+
+    stack.services["web"]["deploy"]["placement"] = {"constraints": ["node.role == worker"]}
+    assert deploy_as_planned(stack)["stack"]["totals"]["restarts"] == 1
+
+    (tmp_path / "key").write_text("rotated")
+    stack.objects["networks"]["default"] = {"attachable": True}
+    assert [one["change"] for one in deploy_as_planned(stack)["stack"]["objects"]] == [
+        "differs",
+        "unchanged",
+        "rotated",
+    ]
+
+    names = object_names(stack)
+    skep.stop()
+    for path in filter(Path.is_file, list(skep.state.iterdir())):
+        path.unlink()
+    skep.start()
+    skep.apply("---\n".join(document(quickstart(skep), f"ID: {name}") for name in ("managers", "workers")))
+    assert deploy_as_planned(stack)["stack"]["totals"] == totals
+    assert object_names(stack) == names - {"plans_key"}  # no revision or previous spec needs the first version
+
+    guest = ("--name", "guest", "--replicas", "0", "--network", "plans_default", "--no-resolve-image", IMAGE)
+    stack.docker("service", "create", "--detach", *guest)
+    skep.run("stack", "rm", "plans", "--detach")
+    eventually(lambda: "still in use by guest" in str(skep.read("stack", "describe", "plans")), True)
+    stack.docker("service", "rm", "guest")
+    eventually(lambda: object_names(stack), set())

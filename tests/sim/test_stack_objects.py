@@ -145,6 +145,21 @@ async def test_a_network_that_differs_is_reported_and_kept(p: Project) -> None:
         assert network.fields == (FieldView("Attachable", "added", "", "true"),)
 
 
+@simulated
+async def test_objects_are_left_alone_after_another_tool_has_deployed(p: Project) -> None:
+    await p.deploy()
+    for live in p.swarm.services.listed():
+        labels = {name: value for name, value in live.labels.items() if not name.startswith("skep.")}
+        p.swarm.services.update(live.id, live.version, {**live.spec, "Labels": labels})
+    assert "DeployedElsewhere" in await status(p)
+    for live in p.swarm.services.listed():
+        p.swarm.services.remove(live.id)
+    p.swarm.objects.all.clear()
+    await p.sim.clock.sleep(120)
+    assert not p.swarm.objects.all
+    assert set(changes(await p.deploy()).values()) == {"created"}
+
+
 async def rotate_during_an_outage(p: Project) -> None:
     await p.deploy()
     p.sim.world.cut(p.sim.world.group("managers")[0], 200)

@@ -11,7 +11,7 @@ from skep.specs.compose.host import Host
 from skep.specs.compose.reader import read_stack
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import Behaviour
-from tests.sim.stack_files import request
+from tests.sim.stack_files import SHOP, request
 
 ON_FAILURE = "deploy: {restart_policy: {condition: on-failure}}"
 
@@ -105,6 +105,23 @@ def test_old_versions_of_a_config_are_collected() -> None:
         kept = set(farm.hosts[0].contents.values())
         assert {b"v12", b"v13"} <= kept
         assert b"v0" not in kept
+
+    farmed(body)
+
+
+def test_the_plan_counts_the_containers_that_are_replaced() -> None:
+    async def body(farm: Farm) -> None:
+        async def outcome(content: str) -> tuple[str, int]:
+            before = {one.shown.id for _, one in farm.containers("shop_web")}
+            plan = await deploy(farm, web("configs: [site]") + f"configs: {{site: {{content: {content}}}}}")
+            assert len(before - {one.shown.id for _, one in farm.containers("shop_web")}) == plan.totals.restarts
+            return plan.services[0].change, plan.totals.restarts
+
+        assert [await outcome(content) for content in "aab"] == [("created", 0), ("unchanged", 0), ("configured", 1)]
+        assert farm.sim.core is not None
+        for content, restarts in (("b", 0), ("c", 1)):
+            await farm.sim.core.free(SHOP, "ann")
+            assert await outcome(content) == ("adopted", restarts)
 
     farmed(body)
 

@@ -148,7 +148,7 @@ def _unusable(survey: Survey, ref: ObjectRef) -> str:
     if (found := found or next((one for one in alike if one.id == name), None)) is None:
         return f"{missing} {create}"
     is_local = survey.manager and found.spec.get("Scope") == "local"
-    return f"is local to one node. Remove it, and create it with {create}" if is_local else ""
+    return "is local to one node. Services on a Swarm need an overlay network" if is_local else ""
 
 
 def _object_faults(survey: Survey) -> Iterator[Fault]:

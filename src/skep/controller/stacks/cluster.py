@@ -15,6 +15,7 @@ from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ClusterObject
 from skep.model.state import Record, Role
+from skep.planner.messages import DEPLOYED_ELSEWHERE
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stack_deploy import ClusterFacts
 from skep.planner.stack_objects import owned
@@ -44,15 +45,18 @@ class StackClusters:
     def is_static(self, cluster: str) -> bool:
         return self._static.has(cluster)
 
-    async def prepare(self, document: SpecDocument, cluster: str) -> ClusterFacts:
+    async def prepare(self, document: SpecDocument, cluster: str, record: Record) -> ClusterFacts:
         """Create the missing networks, configs and secrets, and list the unmanaged services.
 
         An unreachable cluster does not hold a deletion here: the workloads wait for it themselves.
+        Once another tool has deployed the stack, its objects are left alone until the next deploy.
         """
+        conditions = record.conditions if record.observed_generation == document.generation else ()
+        is_left_alone = document.removed or any(one.reason == DEPLOYED_ELSEWHERE for one in conditions)
         try:
             if why := unplaced(cluster, await self._clusters.names()):
                 raise NotReadyError(why)
-            problems = () if document.removed else await self.objects.ensure(stack_of(document.spec), cluster)
+            problems = () if is_left_alone else await self.objects.ensure(stack_of(document.spec), cluster)
             unmanaged = await self.unmanaged(document, cluster)
         except (NotReadyError, UnavailableError) as error:
             return ClusterFacts(hold="" if document.removed else str(error))

@@ -166,7 +166,7 @@ class StackReconciler:
         if await self._records.is_restored(key, document.generation) and not current_deploy(document).succeeded:
             facts = ClusterFacts(backup_hold(key))
         else:
-            facts = await self._clusters.prepare(document, cluster)
+            facts = await self._clusters.prepare(document, cluster, record)
         check = self._checks[key] = _ClusterCheck(document.generation, cluster, facts, self._clock.monotonic_s())
         return check
 
