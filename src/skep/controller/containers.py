@@ -419,10 +419,9 @@ class ContainerActuator:
 
     async def stop(self, desired: Desired, member: Member) -> None:
         engine = self._engine(member.source)
-        if desired.may_complete and can(engine, InspectsContainers):
-            found = await engine.container(member.id)
-            if found is not None and not found.name.endswith(_UNHEALTHY):
-                await engine.rename_container(member.id, found.name + _UNHEALTHY)
+        found = await engine.container(member.id) if desired.may_complete else None
+        if found is not None and not found.name.endswith(_UNHEALTHY) and can(engine, InspectsContainers):
+            await engine.rename_container(member.id, found.name + _UNHEALTHY)
         await engine.stop_container(member.id, None)
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
