@@ -121,6 +121,7 @@ def tear_down(settings: Settings) -> tuple[str, ...]:
 
     Raises RefusedError while a server holds the state directory, because it would recreate them.
     """
+    configure("warning", settings.log_format)
     return asyncio.run(_tear_down(settings))
 
 
