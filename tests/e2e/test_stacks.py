@@ -288,3 +288,23 @@ def test_plans_match_deploys_from_adoption_to_a_lost_state(swarm: World, tmp_pat
     eventually(lambda: "still in use by guest" in str(skep.read("stack", "describe", "plans")), True)
     stack.docker("service", "rm", "guest")
     eventually(lambda: object_names(stack), set())
+
+
+# --- Order
+
+
+def test_a_deploy_keeps_its_order_when_the_server_is_killed(swarm: World, tmp_path: Path) -> None:
+    migrate = service("until [ -e /done ]; do sleep 0.2; done", mode="replicated-job")
+    web = service() | {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}
+    stack, skep = Stack(swarm, tmp_path, "ordered", {"migrate": migrate, "web": web}), swarm.skep
+    skep.run("stack", "deploy", "-c", stack.file(), *LOCAL_IMAGES, "--detach", stack.name)
+    skep.kill()
+    skep.start()
+    eventually(lambda: skep.call("exec", "ordered_migrate", "--", "sh", "-c", ":").returncode, 0)
+    assert "waits for migrate to complete" in skep.run("stack", "describe", stack.name)
+    assert "ordered_web" not in swarm.services()
+
+    skep.call("exec", "ordered_migrate", "--", "sh", "-c", ": > /done")
+    skep.run("wait", "stack/ordered", *WAIT[1:])
+    assert (len(stack.tasks("complete")), len(stack.tasks("running")), len(stack.tasks())) == (1, 1, 2)
+    stack.remove()
