@@ -123,6 +123,7 @@ class StackReconciler:
         if document.fault:
             raise RefusedError(document.fault)
         record = await self._records.read(key)
+        await self._event_log.flush()  # the request's events must not wait for a slow cluster
         check = await self._check_cluster(document, record)
         if not (record.made_in or check.facts.hold or document.removed):
             record = replace(record, made_in=check.cluster, made_static=self._clusters.is_static(check.cluster))
