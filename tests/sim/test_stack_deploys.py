@@ -244,6 +244,8 @@ async def test_deploying_again_takes_back_the_services_of_another_tool(it: Shop)
     await it.sim.clock.sleep(40)
     assert "db, web" in await it.message("DeployedElsewhere")
     assert await it.problems() == [("shop", "DeployedElsewhere")]
+    assert await it.message("ServicesReady") == "2 of 2 services"
+    assert {row.life for row in (await it.view()).members} == {"taken-over"}
     assert set(it.images().values()) == {"web:2"}
     await it.deploy(service("db"), service("web"), rollback_on_failure=True)
     assert set(it.images().values()) == {"web:1"}

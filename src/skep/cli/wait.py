@@ -243,7 +243,7 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
         Line(
             plain(one["id"]),
             f"{one['running']}/{one['wanted']}",
-            one["life"].capitalize(),
+            one["life"].title().replace("-", ""),
             localised(plain(one["detail"])),
         )
         for one in view["members"]

@@ -22,8 +22,8 @@ class MemberView:
     of a machine or replica. `machine` is the ID of the machine that a replica runs on, if a group manages it.
 
     The members of a stack are its services. `id` is the full name, and `slot` the name in the stack file. `life` is
-    waiting, deploying, ready, completed, degraded, failed, removing, orphaned (no longer in the stack file), or
-    unmanaged (has the stack's label, but skep never deployed it).
+    waiting, deploying, ready, completed, degraded, failed, taken-over (by another tool), removing, orphaned (no longer
+    in the stack file), or unmanaged (has the stack's label, but skep never deployed it).
     """
 
     id: str

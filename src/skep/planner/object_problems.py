@@ -237,7 +237,7 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
 
 
 def _failed_services(view: KeyView) -> tuple[str, ...]:
-    return tuple(one.id for one in view.members if view.kind == Kind.STACK and one.life == "failed")
+    return tuple(one.id for one in view.members if view.kind == Kind.STACK and one.life in ("failed", "taken-over"))
 
 
 def _words(facts: ObjectFacts) -> dict[str, object]:

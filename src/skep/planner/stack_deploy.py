@@ -44,6 +44,7 @@ class ServiceState(StrEnum):
     COMPLETED = "completed"
     DEGRADED = "degraded"
     FAILED = "failed"
+    TAKEN_OVER = "taken-over"
     REMOVING = "removing"
     ORPHANED = "orphaned"
     UNMANAGED = "unmanaged"
@@ -179,7 +180,8 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
 def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s: float) -> ServiceStatus:
     unready = ServiceState.DEGRADED if facts.succeeded else ServiceState.DEPLOYING
     if error := next(_errors(view, written_s, wall_s), ""):
-        return ServiceStatus(ServiceState.FAILED, error)
+        is_taken = facts.succeeded and any(one.reason == DEPLOYED_ELSEWHERE for one in view.conditions)
+        return ServiceStatus(ServiceState.TAKEN_OVER if is_taken else ServiceState.FAILED, error)
     if not view.converged:
         return ServiceStatus(unready, _activity(view))
     if view.unproven_s and not facts.succeeded:
@@ -284,8 +286,14 @@ def _explained(states: Mapping[str, ServiceStatus], names: Sequence[str]) -> str
 # --- Conditions
 
 
+def ready_count(facts: StackFacts, plan: StackPlan) -> int:
+    """The number of ready services. A service that another tool has deployed counts if its replicas are ready."""
+    taken = (one.view for one in facts.services if plan.services[one.name].state is ServiceState.TAKEN_OVER)
+    return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired for view in taken if view)
+
+
 def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
-    ready, wanted = len(_named(plan.services, *UP)), sum(service.declared for service in facts.services)
+    ready, wanted = ready_count(facts, plan), sum(service.declared for service in facts.services)
     reason = "ServicesReady" if ready == wanted else "ServicesNotReady"
     yield Condition(ConditionType.AVAILABLE, ready == wanted, reason, f"{ready} of {wanted} services")
     yield Condition(ConditionType.PROGRESSING, *_progress(facts, plan))

@@ -3,7 +3,15 @@
 from dataclasses import replace
 
 from skep.model.views import KeyView, MemberView
-from skep.planner.stack_deploy import UP, ServiceFacts, ServiceState, ServiceStatus, StackFacts, StackPlan, trouble
+from skep.planner.stack_deploy import (
+    ServiceFacts,
+    ServiceState,
+    ServiceStatus,
+    StackFacts,
+    StackPlan,
+    ready_count,
+    trouble,
+)
 
 _ACTIVE = (ServiceState.DEPLOYING, ServiceState.DEGRADED, ServiceState.REMOVING)
 
@@ -23,7 +31,7 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
     return replace(
         view,
         current=len(workloads),
-        ready=sum(row.life in UP for row in rows),
+        ready=ready_count(facts, plan),
         outdated=sum(not row.current for row in rows),
         completed=sum(row.life == ServiceState.COMPLETED for row in rows),
         converged=converged,
