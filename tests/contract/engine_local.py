@@ -95,6 +95,7 @@ async def images_travel_from_engine_to_engine(bed: Bed) -> None:
 async def what_no_registry_gives_is_not_pulled(bed: Bed) -> None:
     assert not await bed.worker.pull_image("localhost:9/skep/is-not-there:1", timeout_s=5)
     assert await bed.worker.resolve_digest("localhost:9/skep/is-not-there:1") is None
+    assert await bed.worker.pin_image("localhost:9/skep/is-not-there:1") is None
 
 
 async def an_image_is_asked_for_by_name_or_id(bed: Bed) -> None:

@@ -188,3 +188,22 @@ async def test_what_an_image_is_made_for(
             assert list(await engine.platforms(name)) == ["linux/amd64", "linux/arm"]
         assert asked.count("distribution") == 1
         await engine.close()
+
+
+async def test_an_image_is_pinned_with_the_platforms_that_the_docker_cli_writes(tmp_path: Path) -> None:
+    listed = [("linux", "amd64"), ("unknown", "unknown"), ("linux", "arm"), ("linux", "arm")]
+    manifest = {"Descriptor": {"digest": "sha256:1"}, "Platforms": [{"os": os, "architecture": a} for os, a in listed]}
+    heads: list[str] = []
+
+    async def answer(head: str, writer: asyncio.StreamWriter) -> None:
+        heads.append(head)
+        await say(writer, json.dumps(manifest).encode(), "200 OK")
+
+    async with serving(tmp_path / "s", answer) as endpoint:
+        engine = DockerEngine(endpoint)
+        pinned = await engine.pin_image(IMAGE, "login-of-a-client")
+        await engine.close()
+    assert pinned is not None
+    assert pinned.reference == f"{IMAGE}@sha256:1"
+    assert pinned.platforms == ("linux/amd64", "unknown/unknown", "linux/", "linux/")
+    assert "login-of-a-client" in heads[-1]

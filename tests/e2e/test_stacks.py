@@ -20,6 +20,8 @@ pytestmark = pytest.mark.docker
 IMAGE = "skep/web:1"
 WAIT = ("--wait", "--timeout", f"{WITHIN_S:g}s")
 LOCAL_IMAGES = ("--resolve-image", "never")
+HOST_NETWORK = {"networks": {"default": {"external": True, "name": "host"}}}
+"""Containers start much faster without an overlay network."""
 
 
 @pytest.fixture(scope="module")
@@ -147,6 +149,7 @@ def test_a_stack_is_changed_rolled_back_and_pruned(swarm: World, tmp_path: Path)
     swarm.skep.await_converged()
     assert stack.exec("web", "cat", "/page") == "second"
 
+    (tmp_path / "page").write_text("second")
     del stack.services["agent"]
     assert "changes_agent" in stack.deploy()
     assert "changes_agent" in swarm.services()
@@ -164,7 +167,7 @@ def test_completed_tasks_run_again_only_after_a_change(swarm: World, tmp_path: P
         "retried": service("true", restart_policy={"condition": "on-failure"}),
         "server": service(restart_policy={"condition": "on-failure"}),
     }
-    stack = Stack(swarm, tmp_path, "jobs", services)
+    stack = Stack(swarm, tmp_path, "jobs", services, HOST_NETWORK)
     stack.deploy_with_docker()
     eventually(lambda: (len(stack.tasks("complete")), len(stack.tasks("running"))), (7, 1))
     first = stack.tasks()
@@ -187,7 +190,7 @@ def test_completed_tasks_run_again_only_after_a_change(swarm: World, tmp_path: P
 @pytest.mark.parametrize("policy", [{"condition": "none"}, {"condition": "on-failure", "max_attempts": 1}])
 def test_a_failed_task_fails_the_deploy_and_is_retried(swarm: World, tmp_path: Path, mode: str, policy: Any) -> None:
     task = service("exit 3", mode=mode, restart_policy={**policy, "delay": "1s"})
-    stack = Stack(swarm, tmp_path, f"{mode}-{policy['condition']}", {"task": task})
+    stack = Stack(swarm, tmp_path, f"{mode}-{policy['condition']}", {"task": task}, HOST_NETWORK)
     assert "non-zero exit (3)" in stack.deploy(code=1)
     first = stack.tasks()
     assert "non-zero exit (3)" in stack.deploy(code=1)
