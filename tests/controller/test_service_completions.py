@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.service_status import STOPPED
+from skep.controller.service_status import STOPPED, shown_tasks
 from skep.model.spec import Restart, RestartPolicy
 from tests.controller.test_services import NODE, SERVICE, WEB, ended, member, tasks
 
@@ -42,3 +42,4 @@ def test_a_job_counts_its_latest_run_and_retries_on_other_nodes(iteration: int, 
     job = replace(WEB, restart=Restart(policy="until-success"))
     found = member(replace(SERVICE, job_iteration=iteration), [running, failed, retried], job)
     assert (found.running, found.completed, found.failed) == counts
+    assert shown_tasks(job, [running, failed, retried]) == (running, retried)

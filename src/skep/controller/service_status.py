@@ -279,6 +279,16 @@ def has_completed(tasks: Sequence[Task]) -> bool:
     return any(task.state == "complete" for task in _last(tasks).values())
 
 
+def shown_tasks(spec: WorkloadSpec, tasks: Sequence[Task]) -> tuple[Task, ...]:
+    """The tasks for status views, which take slot 0 to mean one replica on each node.
+
+    A replicated job uses that slot too, so its earlier attempts on other nodes are left out.
+    """
+    first = [t for t in tasks if not t.slot and spec.mode == "replicated"]
+    newest = max(first, key=lambda t: t.created_s, default=None)
+    return tuple(t for t in tasks if newest is None or t.slot or t.node_id == newest.node_id)
+
+
 def current_run(service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
     """In a job mode, only the tasks of the latest run, with the desired states that other services use."""
     return [

@@ -224,8 +224,8 @@ class StackServiceActuator(ServiceActuator):
         if found is None:
             return Observed(deployed_elsewhere=self._notice("removed", ()) if self._deploy.yielded else "")
         found, tasks = await self._with_tasks(engine, found)
-        self.tasks, self.template = tuple(tasks), found.template
         spec = stack_service.with_mode_of(self._workload.spec, found.spec)
+        self.tasks, self.template = service_status.shown_tasks(spec, tasks), found.template
         nodes = await engine.nodes() if service_status.needs_nodes(spec, found, tasks) else ()
         counts = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
         changed = self._differences(found, desired.fingerprint)
