@@ -5,6 +5,7 @@ from __future__ import annotations
 from skep.blocking_http import read_json
 from skep.cli import tables
 from skep.cli.output import INDENT, Table, localised, plain
+from skep.cli.tables import service_state
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -140,7 +141,7 @@ def services(found: Sequence[View]) -> Table:
             one["name"],
             one["image"],
             f"{one['ready']}/{one['desired']}",
-            one["state"].capitalize(),
+            service_state(one["state"]),
             ",".join(
                 sorted({address.rpartition(":")[2] for address in one["endpoints"]}, key=lambda port: (len(port), port))
             ),

@@ -72,6 +72,11 @@ class State:
         return self.word in FINAL
 
 
+def service_state(state: str) -> str:
+    """The word for the state of a stack's service: `taken-over` is TakenOver."""
+    return state.title().replace("-", "")
+
+
 def state_of(view: View) -> State:
     """An object is Ready only once it has converged on its newest generation (W50, W51)."""
     if view["observedGeneration"] < view["generation"]:

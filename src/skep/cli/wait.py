@@ -20,7 +20,7 @@ from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import Client
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
-from skep.cli.tables import objects, rollback_detail, state_of, troubled_services
+from skep.cli.tables import objects, rollback_detail, service_state, state_of, troubled_services
 
 if TYPE_CHECKING:
     from skep.cli.tables import View
@@ -243,7 +243,7 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
         Line(
             plain(one["id"]),
             f"{one['running']}/{one['wanted']}",
-            one["life"].title().replace("-", ""),
+            service_state(one["life"]),
             localised(plain(one["detail"])),
         )
         for one in view["members"]
