@@ -143,6 +143,15 @@ def test_mistakes_are_explained(shell: Shell, front: StackFront, line: str, erro
     assert error in result.err
 
 
+@pytest.mark.parametrize(
+    ("line", "hint"), [("ls --format json", "-o json"), ("ps a -f name=b", "NAME SERVICE"), ("up -f a", "with -c")]
+)
+def test_unsupported_docker_options_get_a_hint(shell: Shell, line: str, hint: str) -> None:
+    result = shell.skep("stack", *line.split())
+    assert result.code == 2
+    assert hint in result.err
+
+
 def test_the_example_applies_beside_the_quickstart(shell: Shell, front: StackFront) -> None:
     result = shell.skep("apply", "-f", str(EXAMPLES), "-f", str(EXAMPLES / "shop"))
     assert (result.err, [*front.received]) == ("", ["group/managers", "group/workers", "workload/web", "stack/shop"])
@@ -224,7 +233,7 @@ def test_an_adoption_ends_with_its_totals(shell: Shell, front: StackFront) -> No
 def test_lists_and_descriptions(shell: Shell) -> None:
     lines = ("ls", "services shop", "services shop web -q", "ps shop", "ps shop -q", "ps shop db", "describe shop")
     check_golden("stack-lists", "".join(f"$ {line}\n{shell.skep('stack', *line.split()).out}" for line in lines))
-    assert json.loads(shell.skep("stack", "ps", "shop", "-o", "json").out)[0]["service"] == "shop_web"
+    assert json.loads(shell.skep("stack", "ps", "stack/shop", "-o", "json").out)[0]["service"] == "shop_web"
     assert shell.skep("status").out.splitlines()[3].split()[:2] == ["shop", "stack"]
 
 
@@ -280,7 +289,7 @@ def test_a_wait_shows_each_service_unless_quiet(shell: Shell, front: StackFront,
         ([_stack("failed", FAILED)], REASON),
         (
             [_stack(life, ROLLED_BACK, generation=2) for life in ("deploying", "ready")],
-            f"RolledBack: {ROLLED_BACK.message}",
+            f"was rolled back, because {ROLLED_BACK.message}",
         ),
         ([_stack("failed", ROLLED_BACK, FAILED, generation=2)], "The rollback did not complete"),
     ],

@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import ask, docker
-from tests.e2e.specs import document, quickstart
+from tests.e2e.specs import QUICKSTART, document, quickstart
 from tests.e2e.waiting import WITHIN_S, eventually
 from tests.e2e.world import World
 
@@ -99,6 +99,15 @@ def shop(swarm: World, folder: Path, name: str) -> Stack:
         "networks": {"outside": {"external": True, "name": "host"}},
     }
     return Stack(swarm, folder, name, {"web": web, "agent": agent}, objects)
+
+
+def test_the_example_stack_runs_and_shows_its_output(swarm: World) -> None:
+    skep, folder = swarm.skep, str(QUICKSTART.parent / "shop")
+    assert "2 services created" in skep.run("stack", "up", "-c", folder, "demo", "--detach=false", *LOCAL_IMAGES)
+    assert [one["slot"] for one in skep.read("stack", "ps", "demo")] == ["demo_visitor.1", "demo_web.1", "demo_web.2"]
+    eventually(lambda: "Welcome to the shop" in skep.run("stack", "logs", "demo"), True)
+    assert skep.run("stack", "logs", "demo", "web") == ""
+    skep.run("delete", "-f", folder, "--stack", "demo", *WAIT)
 
 
 def test_skep_and_docker_take_over_from_each_other_without_restarts(swarm: World, tmp_path: Path) -> None:

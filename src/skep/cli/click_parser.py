@@ -131,6 +131,15 @@ def _help(row: Command) -> str:
     return text.format(kind=row.path[0], command=row.path[-1], **HELP_WORDS[row.path[0]]) if row.fixed else text
 
 
+def _stack_option_hint(command: str, option: str) -> str:
+    """The replacement for an option that users know from docker or docker compose, if any."""
+    if option in {"-f", "--file"} and command in {"deploy", "render"}:
+        return "Name the stack file with -c."
+    if option in {"-f", "--filter"} and command in {"ps", "services"}:
+        return f"To select services, run `skep stack {command} NAME SERVICE…`."
+    return "For scripts, use -o json." if option == "--format" else ""
+
+
 class TableCommand(click.Command):
     """One row of the command table. Invoking it returns the row and the parsed values."""
 
@@ -159,6 +168,8 @@ class TableCommand(click.Command):
         except click.NoSuchOption as error:
             if self.row.path == ("logs",) and error.option_name in CONTAINER_LOG_OPTIONS:
                 ctx.fail(f"{error.message} For the output of containers, run `skep workload logs NAME`.")
+            if self.row.path[0] == "stack" and (hint := _stack_option_hint(self.row.path[1], error.option_name)):
+                ctx.fail(f"{error.message} {hint}")
             raise
         for one, parameter in zip(self.row.parameters, self.params, strict=True):
             if one.unless and not (ctx.resilient_parsing or ctx.params[one.name] or ctx.params[one.unless]):

@@ -614,7 +614,7 @@ COMMANDS = (
         client=False,
     ),
     Command("certs ls", "certs:ls", FOLDER, CHECK, OUTPUT, client=False),
-    Command("config check", "server:check", OPTIONAL_FILES, OUTPUT_WIDE, client=False, settings=True),
+    Command("config check", "server:check", OPTIONAL_FILES, STACK_FLAG, OUTPUT_WIDE, client=False, settings=True),
     Command("image", "status:image", Parameter("which", choices=("node", "example")), OUTPUT),
     Command("serve", "server:serve", client=False, settings=True),
     Command("systemd-unit", "server:systemd_unit", client=False, settings=True),

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
     from skep.cli.output import Table
     from skep.cli.tables import View
 
+NO_STACKS = "skep manages no stacks. Run `skep stack deploy -c FILE NAME`, with --adopt if the stack already runs."
+
 
 def ls(client: Client, kind: str, form: str) -> None:
     """List all {kind}s.
@@ -28,7 +30,8 @@ def ls(client: Client, kind: str, form: str) -> None:
     """
     views = client.get(f"/v1/{kind}s?fresh=true")
     columns = tables.WIDE if form == "wide" else tables.BY_KIND[kind]
-    emit(views, form, lambda: show(tables.keys(views, columns), f"There are no {kind}s."))
+    nothing = NO_STACKS if kind == "stack" else f"There are no {kind}s."
+    emit(views, form, lambda: show(tables.keys(views, columns), nothing))
 
 
 def describe(client: Client, kind: str, name: str, form: str) -> None:
@@ -266,6 +269,7 @@ def validate_key(text: str) -> str:
 
 def path_of(kind: str, name: str) -> str:
     """The object's API path. Rejects an empty name, which usually comes from an unset shell variable."""
+    name = name.removeprefix(f"{kind}/")
     if not name:
         raise Failure(f"the name of the {kind} is empty")
     return f"/v1/{kind}s/{quoted(name)}"

@@ -77,7 +77,7 @@ def given(flags: Mapping[str, Flag]) -> dict[str, Any]:
 DEFAULT = "default"
 
 
-def check(names: tuple[str, ...], form: str, **flags: Flag) -> None:
+def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -> None:
     """Validate the server's settings, and specs with -f.
 
     Changes nothing. If there are errors, prints them all and exits 1. Otherwise lists the settings that you set and
@@ -91,7 +91,7 @@ def check(names: tuple[str, ...], form: str, **flags: Flag) -> None:
     """
     faults: list[str] = []
     settings = _collect_errors(lambda: settings_of(flags), faults)
-    keys, asked = _checked_specs(names, str(settings.socket) if settings else socket_path(None, None), faults)
+    keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
         raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
     rows = _origins(settings, flags)
@@ -117,11 +117,11 @@ def _collect_errors(act: Callable[[], Any], faults: list[str]) -> Any:
         return None
 
 
-def _checked_specs(names: tuple[str, ...], socket: str, faults: list[str]) -> tuple[list[str], bool]:
+def _checked_specs(names: tuple[str, ...], stack: str | None, socket: str, faults: list[str]) -> tuple[list[str], bool]:
     """Validate locally, then on the server if one runs. Return the keys and whether a server was asked."""
     if not names:
         return [], False
-    files = _collect_errors(lambda: read_specs(names, {}), faults)
+    files = _collect_errors(lambda: read_specs(names, {"stack": stack}), faults)
     keys = _collect_errors(lambda: _parsed(files), faults) if files is not None else None
     if keys is None:
         return [], False

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     File = dict[str, str]
 
 _SPEC_FIELD = re.compile(
-    r"""^(?:- +)?(?:Name|(?i:id|image|kind|properties)) *:|^[-\s\[]*{.*?\b(?:ID|Image|Kind)["']? *:""", re.M | re.S
+    r"""^(?:- +)?(?:Name|(?i:id|image|kind|properties)) *:|^[-\s\[]*{.*?\b(?:ID|[Ii]mage|Kind)["']? *:""", re.M | re.S
 )
 """Matches groups and workloads, but neither stack files nor typical config files."""
 _NAME_FIELD = re.compile(r"""^name *: *["']?([^\s"'#]+)|^(?:{\s*| {2})"name" *: *"([^"]+)""", re.M)

@@ -44,6 +44,8 @@ def _service_effect(one: View) -> str:
     effect = "no restart" if one["change"] in {"configured", "adopted"} else ""
     if one["restarts"]:
         effect = f"restarts {_counted(one['restarts'], 'replica')}"
+    elif one["change"] == "orphaned":
+        effect = "not in the files; --prune removes it"
     elif one["change"] == "removed" and one["replicas"]:
         effect = f"stops {_counted(one['replicas'], 'replica')}"
     return "; ".join(filter(None, (effect, one["note"])))
@@ -57,8 +59,7 @@ def _totals(plan: View) -> str:
         return "no services"
     parts = [f"{_counted(totals[changes[0]], 'service')} {changes[0]}", *(f"{totals[c]} {c}" for c in changes[1:])]
     if totals["restarted"]:
-        verb = "restarts" if totals["restarted"] == 1 else "restart"
-        parts.append(f"{totals['restarted']} {verb} ({_counted(totals['restarts'], 'replica')})")
+        parts.append(f"{totals['restarted']} restart ({_counted(totals['restarts'], 'replica')})")
     elif totals["configured"] or totals["adopted"]:
         parts.append("0 restart")
     return ", ".join(parts)

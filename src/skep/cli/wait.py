@@ -248,7 +248,8 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
         )
         for one in view["members"]
     ]
-    return [*services, replace(line, detail="") if line.word == "Progressing" else line]
+    is_repeated = line.word == "Progressing" or (line.word == "Removing" and (services or line.detail == line.word))
+    return [*services, replace(line, detail="") if is_repeated else line]
 
 
 def _with_output(client: Client, views: Mapping[str, View], messages: Mapping[Line, str]) -> Failure:
@@ -343,6 +344,8 @@ def views_of(client: Client) -> dict[str, View]:
 def _failure(line: Line) -> str:
     if line.word == "Failed":  # the detail already names the failure
         return f"{line.key} ({line.ready} ready): {line.detail}"
+    if line.word == "RolledBack" and line.key.startswith("stack/"):
+        return f"{line.key} was rolled back, because {line.detail}"
     return f"{line.key} failed: {line.text}"
 
 

@@ -42,7 +42,7 @@ def logs(client: Client, name: str, **options: Any) -> int:
       skep workload logs web.3 --since 10m --timestamps
       skep workload logs web --no-prefix 2>&1 | grep ERROR
     """
-    return print_logs(client, f"{path_of('workload', name.removeprefix('workload/'))}/logs", name, **options)
+    return print_logs(client, f"{path_of('workload', name)}/logs", name, **options)
 
 
 def print_logs(
