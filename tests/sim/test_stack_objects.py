@@ -204,7 +204,7 @@ async def test_collection_waits_for_a_deploy_in_flight(p: Project) -> None:
     assert len(p.names("config")) == 2
 
 
-@pytest.mark.parametrize("seed", [1, 2, *(pytest.param(n, marks=pytest.mark.slow) for n in range(3, 30))])
+@pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 30))])
 def test_the_last_deploy_wins_despite_faults_and_crashes(seed: int) -> None:
     async def scenario(p: Project) -> None:
         rng = p.sim.random
