@@ -130,6 +130,7 @@ class FrontDouble:
         return self.ready
 
     async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
+        self.logins.update(options.logins)
         self._ask(who, options.why, options.if_generation)
         self.adopted, self.kind, self.resolved = options.adopt, options.kind, options.resolve
         return tuple(self._store(name, count) for name, count in _documents(files))
@@ -254,9 +255,6 @@ class FrontDouble:
             return workloads or [member.id for member in (await self.view(Key(Kind.STACK, name))).members]
 
         return await self.containers.server().open_several(names, options, cursor)
-
-    def remember_logins(self, stack: str, logins: Mapping[str, str]) -> None:
-        self.logins[stack] = logins
 
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         self._ask()

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from skep.controller.stacks.workloads import workloads_of
 from skep.model.errors import ConflictError, InvalidError, RefusedError
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.views import ApplyOptions, FieldView, StackTotalsView
@@ -122,6 +123,26 @@ async def test_another_generation_creates_nothing(p: Project) -> None:
     with pytest.raises(ConflictError, match="generation 3 was expected"):
         await p.core.apply(request(p.spec()), "ann", ApplyOptions(if_generation=3))
     assert not p.sim.world.acts["create secret"]
+
+
+@simulated
+async def test_logins_come_only_from_accepted_deploys_of_this_stack(p: Project) -> None:
+    db = workloads_of(p.spec(), "")[0]
+    await p.core.apply(request(p.spec()), "ann", ApplyOptions(logins={"shop": {"web:1": "accepted"}}))
+    await refusal(p, p.spec(cluster="east"), logins={"shop": {"web:1": "refused"}})
+    await p.core.apply(request(p.spec()), "ann")
+    assert p.core.client_logins.of(db) == "accepted"
+    await p.core.remove(SHOP, "ann", False)
+    await p.core.apply(request(p.spec()), "bob")
+    assert p.core.client_logins.of(db) is None
+
+
+@simulated
+async def test_text_that_is_not_unicode_is_a_fault(p: Project) -> None:
+    [file] = request(p.spec())
+    for old, new in (('"web:1"', r'"\ud800"'), ('"Content"', r'"Digest":"\ud800","Content"')):
+        with pytest.raises(InvalidError, match="unpaired surrogate"):
+            await p.core.apply([SourceFile(file.name, file.text.replace(old, new))], "ann")
 
 
 # --- Plans

@@ -1,7 +1,7 @@
 """The interface between the API and the control plane, and the helpers that routes use to call it."""
 
 import asyncio
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, Protocol, TypeVar
 
@@ -73,9 +73,6 @@ class ControlPlaneApi(Protocol):
 
     async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
         """Store all specs of the files, or none."""
-
-    def remember_logins(self, stack: str, logins: Mapping[str, str]) -> None:
-        """Keep a client's registry logins for a stack's images, in memory only."""
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
         """Preview an apply without changing anything."""

@@ -320,9 +320,9 @@ def _files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
     @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
     async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
         files = await reading.read(_texts(body.files))
-        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation)
-        for stack, logins in body.registry_auth.items():
-            front.remember_logins(stack, logins)
+        options = ApplyOptions(
+            _kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation, body.registry_auth
+        )
         return await front.apply(files, who(request), options)
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")

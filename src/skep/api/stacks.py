@@ -105,9 +105,8 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
     async def deploy(name: str, body: StackDeployBody, request: Request) -> StackDeployResult:
         """Create or update a stack from stack files."""
         file, warnings = await read(name, body)
-        options = ApplyOptions(Kind.STACK, body.adopt, why=body.why, if_generation=body.if_generation)
-        if body.registry_auth is not None:
-            front.remember_logins(name, body.registry_auth)
+        logins = {} if body.registry_auth is None else {name: body.registry_auth}
+        options = ApplyOptions(Kind.STACK, body.adopt, why=body.why, if_generation=body.if_generation, logins=logins)
         (change,) = await front.apply([file], who(request), options)
         return StackDeployResult(change, warnings)
 

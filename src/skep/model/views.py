@@ -3,8 +3,8 @@
 The docstrings of the `…View` classes become OpenAPI descriptions, so they use the JSON field names.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 from skep.model.spec import Kind
 from skep.model.state import Condition
@@ -363,6 +363,8 @@ class ApplyOptions:
     resolve: bool = False
     why: str = ""
     if_generation: int | None = None
+    logins: Mapping[str, Mapping[str, str]] = field(default_factory=dict, repr=False, compare=False)
+    """The client's registry logins, by stack and image. They are kept in memory only."""
 
 
 PLAIN = ApplyOptions()

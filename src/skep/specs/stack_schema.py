@@ -12,8 +12,10 @@ from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.spec import StackSpec
 from skep.model.stack import NAMESPACE_LABEL, Dependency, ResolveImage, StackContents, StackData, StackService
-from skep.specs.json_reader import Lines, Node
+from skep.specs.json_reader import Lines, Node, string_fault
 from skep.specs.short_forms import name_fault
+from skep.specs.stack import compact
+from skep.specs.stack import document as stored_document
 from skep.specs.stack_service import workload_of
 from skep.specs.validation import COUNT_MAX, Name, Opaque, Properties, bind, prefixed, validated_by
 
@@ -93,6 +95,8 @@ def read_stack_document(node: Node) -> tuple[StackSpec | None, list[Fault]]:
     if document is None:
         return None, faults
     spec = document.spec()
+    if message := string_fault(compact(stored_document(spec))):  # later checks could not encode it
+        return None, [Fault(message, line=node.line)]
     faults = [*_body_faults(spec, sorted(document.networks)), *_dependency_faults(spec.contents)]
     return (None, prefixed(faults, "", line=Lines(node).of)) if faults else (spec, [])
 

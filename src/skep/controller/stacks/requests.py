@@ -71,10 +71,17 @@ class StackRequests:
             survey = await self.surveyor.survey(spec, cluster, request)
             if faults := list(stack_faults(survey, adopt=options.adopt)):
                 raise InvalidError(faults)
+            await self._remember_logins(spec, options)
             plan = await self._plan(survey, options)
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
                 stored = await (self.catalog.require(spec.key) if plan.change == "unchanged" else store(survey.spec))
         return ChangeView(plan.key, plan.change, stored.generation, plan.changed, plan.fields, stack=plan.stack)
+
+    async def _remember_logins(self, spec: StackSpec, options: ApplyOptions) -> None:
+        """A new stack does not inherit the logins of a deleted or freed stack with the same name."""
+        stored = await self.catalog.get(spec.key)
+        if spec.name in options.logins or stored is None or stored.removed:
+            self.services.client_logins.remember(spec.name, options.logins.get(spec.name, {}))
 
     async def _plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
         spec, stored = survey.spec, await self.catalog.get(survey.spec.key)
