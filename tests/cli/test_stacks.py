@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import click_parser, commands, stack_tables, wait
+from skep.cli import click_parser, commands, stack_tables, tables, wait
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
@@ -56,6 +56,7 @@ class StackFront(FrontDouble):
         self.effects = StackPlanView()
 
     async def apply(self, files: Sequence[SourceFile], who: str, options: ApplyOptions) -> tuple[ChangeView, ...]:
+        self.logins.update(options.logins)
         self.adopted, self.received = options.adopt, {str(one.spec.key): one.spec for one in parse(files)}
         return tuple(ChangeView(key, "created", 1, stack=self.effects) for key in self.received)
 
@@ -312,3 +313,19 @@ def test_a_wait_that_starts_during_a_rollback_fails(shell: Shell, front: StackFr
     front.script.append(_stack("deploying", ROLLED_BACK, rolling_back, generation=2))
     front.script.append(_stack("ready", ROLLED_BACK, generation=2))
     assert [shell.skep("wait", "shop").code for _ in range(2)] == [1, 0]
+
+
+@pytest.mark.parametrize(("reason", "given_up"), [("Paused", False), ("Paused", True), ("RevisionFailed", False)])
+def test_the_advice_for_a_service_is_to_roll_back_its_stack(reason: str, given_up: bool) -> None:
+    view = {
+        "kind": "workload",
+        "name": "shop_web",
+        "stack": "shop",
+        "generation": 1,
+        "observedGeneration": 1,
+        "converged": False,
+        "paused": "by ann",
+        "givenUp": given_up,
+        "conditions": [{"type": "Progressing", "status": False, "reason": reason, "message": ""}],
+    }
+    assert "`skep stack rollback shop`" in tables.advice(view)

@@ -55,6 +55,14 @@ ADVICE = {
 }
 """The suggested action for each state. Placeholders are fields of the view."""
 
+STACK_ADVICE = {
+    "Conflict": "Remove the other object, rename the service, or take the other over with `skep stack deploy --adopt`.",
+    "Refused": "Fix the problem named above and deploy the stack again.",
+    "Paused": "Continue with `skep stack resume {stack}`, or undo with `skep stack rollback {stack}`.",
+    "Failed": "Deploy a corrected file, or run `skep stack retry {stack}` or `skep stack rollback {stack}`.",
+}
+"""Replaces `ADVICE` for a stack and its workloads, which cannot be applied or rolled back separately."""
+
 AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. To try again, use `resume` or `retry`."
 """Advice for a failed rollout that skep paused."""
 
@@ -105,9 +113,9 @@ def advice(view: View) -> str:
     """The suggested action for the object's state, or an empty string."""
     word = state_of(view).word
     text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
-    if word == "Failed" and (stack := view["name"] if view["kind"] == "stack" else view.get("stack")):
-        return f"Deploy a corrected file, or run `skep stack retry {stack}` or `skep stack rollback {stack}`."
-    return text.format_map(view)
+    if stack := view["name"] if view["kind"] == "stack" else view.get("stack"):
+        text = STACK_ADVICE.get("Failed" if text == AFTER_FAILURE else word, text)
+    return text.format_map({**view, "stack": stack})
 
 
 def troubled_services(stack: View) -> list[str]:

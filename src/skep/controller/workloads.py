@@ -150,8 +150,12 @@ def _left_the_settings(document: SpecDocument, record: Record, cluster: str) -> 
     what = "its containers are" if record.made_on in CONTAINERS else "its service is"
     return (
         f"{what} on cluster {cluster}, which is no longer in the settings. Add the cluster again, or stop managing the "
-        f"workload with `skep workload free {document.key.name}`"
+        f"workload with `{_free_command(document)}`"
     )
+
+
+def _free_command(document: SpecDocument) -> str:
+    return f"skep stack free {document.owner.stack}" if document.owner else f"skep workload free {document.key.name}"
 
 
 def _can_be_removed(seen: Observed) -> bool:
@@ -165,7 +169,7 @@ def _waiting_for_predecessor(document: SpecDocument, record: Record, seen: Obser
     why = seen.why or f"cannot reach {silent or 'its managers'}"
     return (
         f"waiting until the old containers on cluster {record.made_in} are removed: {why}. To leave them there, run "
-        f"`skep workload free {document.key.name}` and apply the workload again"
+        f"`{_free_command(document)}` and {'deploy the stack' if document.owner else 'apply the workload'} again"
     )
 
 

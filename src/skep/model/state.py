@@ -193,6 +193,7 @@ class Desired:
     own: the logical ID of the machine that skep runs on. While running, it is removed only with its group.
     settled: fingerprint of the last fully rolled out template, if it differs and may be used for missing replicas
         (planner/members.py).
+    stack: the stack that a Swarm service belongs to, if any.
     """
 
     key: Key
@@ -226,6 +227,7 @@ class Desired:
     lasting_s: float = 0.0
     own: str = ""
     settled: str = ""
+    stack: str = ""
 
 
 class Phase(StrEnum):

@@ -176,7 +176,8 @@ def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> 
         return Condition(ConditionType.PROGRESSING, False, DEPLOYED_ELSEWHERE, elsewhere)
     refused = next((n for n in plan.notes if n.kind in _FINAL), None)
     if refused is not None:
-        return Condition(ConditionType.PROGRESSING, False, refused.kind.value, explain_note(refused, desired.key.name))
+        message = explain_note(refused, desired.key.name, desired.stack)
+        return Condition(ConditionType.PROGRESSING, False, refused.kind.value, message)
     if is_converged(desired, census.observed, census.ledger) and not plan.actions:
         return Condition(ConditionType.PROGRESSING, True, "Complete")
     if desired.undone and not _was_complete(desired, census.ledger):

@@ -102,6 +102,8 @@ _NOTES = {
     NoteKind.PARTITION_SUSPECTED: "most engines became unreachable at once; assuming a network partition",
 }
 
+_STACK_RELEASE_FAILED = "this release failed (fix the stack file, or use skep stack rollback or retry)"
+
 _OF_NUMBERS = frozenset({NoteKind.CRASH_LOOPING, NoteKind.RETRIES_EXHAUSTED, NoteKind.JOB_FAILED})
 """Notes whose subject is a replica number."""
 
@@ -158,12 +160,13 @@ def _why(kind: Kind, action: Action) -> str:
     return f"{why} ({FROM_PREVIOUS})" if action.fingerprint else why
 
 
-def explain_note(note: Note, name: str = "") -> str:
+def explain_note(note: Note, name: str = "", stack: str = "") -> str:
     """Describe a note. `name` is the workload's name, which prefixes replica numbers: `web.2`."""
     if note.kind is NoteKind.IMAGE_PULL_FAILED and note.detail.startswith("could not"):
         return of_source(note.subject, note.detail)
     subject = f"{name}.{note.subject}" if name and note.subject and note.kind in _OF_NUMBERS else note.subject
-    return ": ".join(part for part in (subject, _NOTES[note.kind], note.detail) if part)
+    text = _STACK_RELEASE_FAILED if stack and note.kind is NoteKind.REVISION_FAILED else _NOTES[note.kind]
+    return ": ".join(part for part in (subject, text, note.detail) if part)
 
 
 def of_source(source: str, message: str) -> str:
