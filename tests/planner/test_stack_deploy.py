@@ -134,7 +134,7 @@ def test_progress(service: ServiceFacts, facts: dict[str, Any], expected: tuple[
     ],
 )
 def test_removals(facts: dict[str, Any], removed: tuple[str, ...]) -> None:
-    planned = plan(db(READY, declared=False, generation=3), cluster=ClusterFacts(unmanaged=("shop_stray",)), **facts)
+    planned = plan(db(READY, declared=False, created_in=3), cluster=ClusterFacts(unmanaged=("shop_stray",)), **facts)
     assert planned.remove + planned.remove_unmanaged == removed
 
 

@@ -12,7 +12,7 @@ from skep.model.errors import InvalidError, RefusedError, SkepError
 from skep.model.json import list_at, value_at
 from skep.model.spec import Key, Kind
 from skep.model.stack import Dependency, StackService
-from skep.model.views import KeyView
+from skep.model.views import ApplyOptions, KeyView
 from skep.planner.service_spec import image_of
 from skep.specs.parse import SourceFile
 from tests.fakes.kernel import Faults
@@ -53,8 +53,8 @@ class Shop:
         await self.life.kill()
         await self.start()
 
-    async def send(self, *services: StackService, **options: Any) -> str:
-        [change] = await self.core.apply(request(shop(*services, **options)), "ann")
+    async def send(self, *services: StackService, adopt: bool = False, **options: Any) -> str:
+        [change] = await self.core.apply(request(shop(*services, **options)), "ann", ApplyOptions(adopt=adopt))
         return change.change
 
     async def deploy(self, *services: StackService, **options: Any) -> str:
@@ -169,6 +169,9 @@ async def test_a_failed_service_is_one_problem_whose_command_names_the_stack(it:
     assert "No such image" in await it.message("DeployFailed")
     assert await it.problems() == [("shop_web", "RevisionFailed")]
     assert (await it.core.problems())[0].command == "skep stack rollback shop"
+    for shown in (await it.core.view(WEB), await it.core.events(0, 0)):
+        assert "skep stack rollback" in str(shown)
+        assert "skep workload rollback" not in str(shown)
     await it.core.rollback(SHOP, None, "ann")
     await it.sim.converged(120)
     assert it.images() == {"web": "web:1"}
@@ -223,6 +226,58 @@ async def test_a_rollback_restores_digests_and_configs_and_removes_only_newer_se
     await it.core.retry(SHOP, "ann")
     await it.sim.converged(120)
     assert (it.images(), it.site()) == ({"old": "web:2", "web": "web:1@sha256:a"}, b"one")
+
+
+@scenario
+async def test_a_rollback_keeps_services_that_ran_before_they_joined_the_file(it: Shop) -> None:
+    await it.deploy(service("orphan"), service("web"))
+    await it.sim.apply(workload("shop_workload", 1))
+    it.swarm.services.create(service("unmanaged").body)
+    await it.deploy(service("web"))
+    added = map(service, ("new", "orphan", "unmanaged", "workload"))
+    await it.send(service("web", MISSING), *added, adopt=True, rollback_on_failure=True)
+    await it.message("RollFailed")
+    await it.sim.converged(300)
+    assert set(it.images()) == {"orphan", "unmanaged", "web", "workload"}
+
+
+@pytest.mark.parametrize("owner", ["workload", "docker"])
+def test_a_rollback_adopts_nothing(owner: str) -> None:
+    async def steps(it: Shop) -> None:
+        await it.deploy(service("db", "web:2"), service("web"))
+        await it.deploy(service("web"), prune=True, adopt=True)
+        if owner == "workload":
+            await it.sim.apply(workload("shop_db", 1))
+        else:
+            it.swarm.services.create(service("db").body)
+        await it.sim.clock.sleep(30)
+        tasks = it.tasks()
+        await it.core.rollback(SHOP, None, "ann")
+        assert (await it.message("DeployFailed")).startswith("service db: ")
+        assert it.tasks() == tasks
+
+    play(steps)
+
+
+@scenario
+async def test_a_retry_does_not_repeat_a_finished_prune(it: Shop) -> None:
+    await it.deploy(service("web"), prune=True)
+    it.swarm.services.create(service("later").body)
+    await it.core.retry(SHOP, "ann")
+    await it.sim.converged(60)
+    assert set(it.images()) == {"later", "web"}
+
+
+@scenario
+async def test_scaling_does_not_undo_the_deploy_of_another_tool(it: Shop) -> None:
+    await it.deploy(service("web"))
+    [live] = it.swarm.services.listed()
+    it.swarm.services.update(live.name, live.version, service("web", "web:2").body)
+    await it.message("DeployedElsewhere")
+    with pytest.raises(RefusedError, match="another tool has deployed it"):
+        await it.core.scale(WEB, 3, "ann")
+    await it.deploy(service("web"))
+    assert (await it.core.scale(WEB, 3, "ann")).change == "configured"
 
 
 @scenario

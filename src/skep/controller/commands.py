@@ -16,7 +16,7 @@ from skep.controller.clusters import Place, Topology
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
-from skep.controller.stacks.history import current_deploy, restored, rollback_target
+from skep.controller.stacks.history import restored, retried, rollback_target
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Role
@@ -304,9 +304,8 @@ class Commands:
         """Store the same spec as a new generation, which resets the back-off (W38)."""
 
         async def same(document: SpecDocument) -> _Update:
-            last = current_deploy(document)
-            rollback = replace(last, succeeded=False) if last.restores else None
-            return _Update(spec_of(document.spec), self._author(who, why), rollback)
+            spec, deploy = retried(document) if key.kind is Kind.STACK else (spec_of(document.spec), None)
+            return _Update(spec, self._author(who, why), deploy)
 
         return await self._update(key, same, again=True)
 

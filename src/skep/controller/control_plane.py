@@ -42,7 +42,7 @@ from skep.controller.replica_views import Now
 from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
 from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
-from skep.controller.stack_services import ClientLogins, StackServices
+from skep.controller.stack_services import ClientLogins, StackServices, is_taken_over
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
@@ -340,9 +340,6 @@ class ControlPlane:
         """Store the specs. The next reconcile flushes the events, so the caller waits for only one disk write."""
         return await self._repair_records(await self._commands.apply(files, who, options))
 
-    def remember_logins(self, stack: str, logins: Mapping[str, str]) -> None:
-        self.client_logins.remember(stack, logins)
-
     async def _repair_records(self, changes: tuple[ChangeView, ...]) -> tuple[ChangeView, ...]:
         """Reset unreadable records of the changed objects. Such a record blocks its object until the next change."""
         for change in changes:
@@ -431,6 +428,12 @@ class ControlPlane:
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
+        document = await self._catalog.get(key)
+        if document and document.owner and is_taken_over(document, await self._record(key)):
+            raise RefusedError(
+                f"cannot scale {key}: another tool has deployed it, and scaling would undo that deploy. Run "
+                f"`skep stack deploy -c FILE {document.owner.stack}` first, or use `docker service scale`"
+            )
         return await self._commands.scale(key, count, who, why, if_generation)
 
     async def rollback(

@@ -161,6 +161,7 @@ class StackServices:
             desired,
             fingerprint=fingerprint,
             lasting_s=0.0 if once else MONITOR_S if spec.restart.may_complete else PROVEN_S,
+            stack=origin_of(spec).stack,
             hold="another tool has deployed the stack" if deploy.yielded else "",
             limits=replace(desired.limits, progress_s=progress_s, failure_action=""),
         )
@@ -187,6 +188,11 @@ class StackServices:
         return replace(
             record, image=image.reference, platforms=image.platforms, image_spec=spec.image, resolved=document.resolve
         )
+
+
+def is_taken_over(document: SpecDocument, record: Record) -> bool:
+    """Whether another tool has deployed the service. Any new generation of its workload takes it back."""
+    return _with_ownership(record).yielded == document.generation
 
 
 def _with_ownership(record: Record) -> Record:

@@ -28,7 +28,7 @@ TOLERATED_S = {
 OBJECT_ERROR_S = 30.0
 """A deploy fails if a network, config or secret cannot be created for this long."""
 
-_WORKLOAD_ADVICE = re.compile(r" \([^()]*skep workload [^()]*\)")
+_WORKLOAD_ADVICE = re.compile(r" \([^()]*skep (workload|stack) [^()]*\)")
 """The commands that a workload's message suggests. A stack has its own."""
 
 _MONITORING = "checking that it stays up"
@@ -59,6 +59,7 @@ class ServiceFacts:
 
     view: its workload, or None before the first deploy.
     generation, written_s: the stack's generation that last wrote the workload, and the workload's last change.
+    created_in: the stack's generation that created the service, or 0 if it was adopted.
     claims: its published ports and writable volumes, which a removed service must release first.
     conflict: the reason why the stack cannot own a workload of this name, if any.
     """
@@ -69,6 +70,7 @@ class ServiceFacts:
     view: KeyView | None = None
     generation: int = 0
     written_s: float = 0.0
+    created_in: int = 0
     claims: frozenset[str] = frozenset()
     conflict: str = ""
 
@@ -166,7 +168,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
 def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceStatus:
     view = service.view
     if facts.removed or not service.declared:
-        is_added_since = 0 < facts.restores < service.generation
+        is_added_since = 0 < facts.restores < service.created_in
         if facts.removed or facts.prune or is_added_since or (view and view.removed):
             return ServiceStatus(ServiceState.REMOVING, trouble(view) if view and view.removed else "")
         return ServiceStatus(ServiceState.ORPHANED, "no longer in the stack file")

@@ -56,11 +56,15 @@ class Pause:
 
 @dataclass(frozen=True, slots=True)
 class StackOwner:
-    """The stack that owns a workload, and its generation that last wrote it. A rollback also sets the `image`."""
+    """The stack that owns a workload, and its generation that last wrote it. A rollback also sets the `image`.
+
+    `created_in`: the generation that created the service, or 0 if the service was adopted.
+    """
 
     stack: str
     generation: int
     image: ServiceImage | None = None
+    created_in: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -67,11 +67,17 @@ class StackClusters:
         )
 
     async def _labelled(self, stack: str, cluster: str) -> list[Service]:
+        return await self._services(cluster, {"label": [f"{NAMESPACE_LABEL}={stack}"]})
+
+    async def has_service(self, cluster: str, name: str) -> bool:
+        return any(service.name == name for service in await self._services(cluster, {"name": [name]}))
+
+    async def _services(self, cluster: str, filters: dict[str, list[str]]) -> list[Service]:
         if self._static.has(cluster) and (await self._static.sight(cluster)).kind in CONTAINERS:
             return []
         try:
             manager = await self._clusters.manager(cluster)
-            return list(await manager.services({"label": [f"{NAMESPACE_LABEL}={stack}"]}))
+            return list(await manager.services(filters))
         except UnavailableError:
             self._clusters.doubt(cluster)
             raise

@@ -23,6 +23,18 @@ def current_deploy(document: SpecDocument) -> Deploy:
     return (document.history[0].deploy if document.history else None) or Deploy()
 
 
+def adopts(document: SpecDocument) -> bool:
+    """Whether the deploy may take over services and workloads. A rollback does not inherit --adopt."""
+    return document.adopt and not current_deploy(document).restores
+
+
+def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
+    """The spec and deploy that repeat the newest generation. --prune ends with the deploy that succeeded."""
+    spec, last = stack_of(document.spec), current_deploy(document)
+    rollback = replace(last, succeeded=False) if last.restores else None
+    return replace(spec, prune=spec.prune and not last.succeeded), rollback
+
+
 def successful(document: SpecDocument) -> list[Revision]:
     """The earlier revisions whose deploys succeeded, newest first."""
     return [one for one in readable(_since_deletion(document)[1:]) if one.deploy and one.deploy.succeeded]

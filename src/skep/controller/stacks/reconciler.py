@@ -19,7 +19,7 @@ from skep.controller.replica_views import Now
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, is_automatic, paused_by
 from skep.controller.stacks.cluster import StackClusters
-from skep.controller.stacks.history import current_deploy, differs, restored, stack_of, successful
+from skep.controller.stacks.history import adopts, current_deploy, differs, restored, stack_of, successful
 from skep.controller.stacks.views import with_services
 from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.views import key_view
@@ -216,6 +216,7 @@ class StackReconciler:
                 self._announce(key, "Pruned", f"removed service {found.name}, which skep did not manage")
             check.facts = replace(check.facts, unmanaged=())
         author = Author(document.history[0].who, self._clock.wall_s(), f"generation {document.generation} of {key}")
+        created_in = {service: await self._created_in(document, check.cluster, service) for service in plan.deploy}
         async with self._lock(key):
             for service in plan.remove:
                 await self._require_current(document)
@@ -223,9 +224,22 @@ class StackReconciler:
                 self._written("removed", await self._catalog.mark_removed(workload, author, term=self._records.term))
             for service in plan.deploy:
                 await self._require_current(document)
-                await self._deploy(document, check.cluster, service, author)
+                await self._deploy(document, check.cluster, service, author, created_in[service])
 
-    async def _deploy(self, document: SpecDocument, cluster: str, service: str, author: Author) -> None:
+    async def _created_in(self, document: SpecDocument, cluster: str, service: str) -> int:
+        """The generation that creates the service, or 0 if it is adopted. A rollback removes no adopted service."""
+        key = workload_key(document.key.name, service)
+        workload = await self._catalog.get(key)
+        if workload is None:
+            exists = await self._catalog.before(key) or await self._clusters.has_service(cluster, key.name)
+            return 0 if exists else document.generation
+        if workload.removed:
+            return document.generation
+        return workload.owner.created_in if workload.owner else 0
+
+    async def _deploy(
+        self, document: SpecDocument, cluster: str, service: str, author: Author, created_in: int
+    ) -> None:
         """Store a new generation of the service's workload, even if it is unchanged.
 
         This retries a failed release, resets its count, and takes it back from another tool.
@@ -239,10 +253,10 @@ class StackReconciler:
             to_json(spec),
             author,
             uid=f"{self._rng.getrandbits(64):016x}",
-            adopt=document.adopt,
+            adopt=adopts(document) or (document.adopt and before is not None),
             again=True,
             resolve=image is not None or (resolves and not deploy.restores),
-            owner=StackOwner(document.key.name, document.generation, image),
+            owner=StackOwner(document.key.name, document.generation, image, created_in),
             term=self._records.term,
         )
         if before is not None and not before.removed and before.spec == after.spec:

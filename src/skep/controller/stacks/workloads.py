@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import lru_cache
 
 from skep.controller.repository import SpecCatalog
-from skep.controller.stacks.history import stack_of
+from skep.controller.stacks.history import adopts, stack_of
 from skep.model.json import list_at, value_at
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.stack import StackContents, StackService
@@ -87,6 +87,7 @@ class OwnedWorkloads:
                     view=views.get(spec.name),
                     generation=stored.owner.generation if stored and stored.owner else 0,
                     written_s=stored.history[0].when_s if stored and stored.history else 0.0,
+                    created_in=stored.owner.created_in if stored and stored.owner else 0,
                     claims=_claims(spec),
                     conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),
                 )
@@ -106,4 +107,4 @@ def _conflict(stack: SpecDocument, other: SpecDocument | None) -> str:
     if other.owner:
         is_own = other.owner.stack == stack.key.name
         return "" if is_own else f"{other.key} belongs to stack {other.owner.stack}. Rename the service"
-    return "" if stack.adopt else f"{other.key} already exists. Delete it, or deploy the stack with --adopt"
+    return "" if adopts(stack) else f"{other.key} already exists. Delete it, or deploy the stack with --adopt"
