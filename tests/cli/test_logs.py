@@ -45,13 +45,13 @@ def test_logs_since(shell: Shell) -> None:
 def test_a_name_that_nothing_has_is_told(shell: Shell) -> None:
     result = shell.skep("logs", "nobody")
     assert (result.code, result.out) == (1, "")
-    assert result.err == "skep: no group or workload is named nobody; list them with `skep status`\n"
+    assert result.err == "skep: no group, workload or stack is named nobody; list them with `skep status`\n"
 
 
 @pytest.mark.parametrize(
     ("command", "code", "message"),
     [
-        ("logs wbe", 1, "no group or workload is named wbe; did you mean web?"),
+        ("logs wbe", 1, "no group, workload or stack is named wbe; did you mean web?"),
         ("logs workload/wbe", 0, "there is no workload/wbe; did you mean web?"),
         ("wait wbe", 1, "there is no wbe; did you mean web?"),
         ("wait group/wrokers", 1, "there is no group/wrokers; did you mean workers?"),

@@ -8,7 +8,7 @@ import pytest
 from skep.cli.client import socket_path, state_dir
 from skep.cli.commands import seconds
 from skep.cli.output import Failure, ServerErrors, Table, age, localised
-from skep.cli.tables import ADVICE, PROBLEM_STATES
+from skep.cli.tables import ADVICE, PROBLEM_STATES, REASON_STATES
 from skep.model.errors import RefusedError, UnavailableError
 from skep.settings import load
 
@@ -139,7 +139,7 @@ def test_settings_that_nobody_can_read_are_told(tmp_path: Path) -> None:
 
 
 def test_advice_is_for_states_that_there_are() -> None:
-    assert set(ADVICE) <= {"Paused", *(word for _, _, word in PROBLEM_STATES)}
+    assert set(ADVICE) <= {*REASON_STATES.values(), *(word for _, _, word in PROBLEM_STATES)}
 
 
 def test_what_the_server_raises_on_purpose_is_told_also_out_of_a_group() -> None:

@@ -400,8 +400,8 @@ def test_a_name_is_waited_for_until_its_key_is_gone(shell: Shell, front: FrontDo
 
 def test_what_is_no_key_is_told(shell: Shell) -> None:
     for command, keys in (
-        (("wait", "workloads/web", "--gone"), "group/ID or workload/NAME"),
-        (("logs", "workloads/web"), "group/ID, workload/NAME or cluster/NAME"),
+        (("wait", "workloads/web", "--gone"), "group/ID, workload/NAME or stack/NAME"),
+        (("logs", "workloads/web"), "group/ID, workload/NAME, stack/NAME or cluster/NAME"),
     ):
         result = shell.skep(*command)
         assert (result.code, result.err) == (

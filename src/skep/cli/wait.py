@@ -353,7 +353,12 @@ def _failure(line: Line) -> str:
 
 
 def wait(
-    client: Client, keys: tuple[str, ...], names: tuple[str, ...], stack: str | None, gone: bool, timeout_s: float
+    client: Client,
+    keys: tuple[str, ...],
+    gone: bool,
+    timeout_s: float,
+    names: tuple[str, ...] = (),
+    stack: str | None = None,
 ) -> None:
     """Wait until groups, workloads and stacks are ready.
 
