@@ -281,6 +281,23 @@ async def test_scaling_does_not_undo_the_deploy_of_another_tool(it: Shop) -> Non
 
 
 @scenario
+async def test_a_failed_first_deploy_says_why_it_is_not_rolled_back(it: Shop) -> None:
+    await it.send(service("web", MISSING), rollback_on_failure=True)
+    assert (await it.message("DeployFailed")).endswith("(not rolled back: no earlier deploy has succeeded)")
+
+
+@scenario
+async def test_a_deletion_removes_an_unmanaged_service_that_it_first_missed(it: Shop) -> None:
+    await it.deploy(with_config("web"), site=b"one")
+    await it.core.remove(SHOP, "ann", False)
+    while it.images():
+        await it.sim.clock.sleep(0.001)
+    it.swarm.services.create(service("late").body)
+    await it.sim.clock.sleep(60)
+    assert (it.images(), it.swarm.objects.all, await it.core.document(SHOP)) == ({}, {}, None)
+
+
+@scenario
 async def test_a_failed_rollback_is_not_rolled_back(it: Shop) -> None:
     await it.deploy(service("web"), rollback_on_failure=True)
     it.sim.world.mark_bad("web:1")

@@ -124,6 +124,17 @@ async def test_objects_in_no_file_go_only_with_prune(p: Project) -> None:
 
 
 @simulated
+async def test_a_deleted_stack_leaves_a_secret_that_another_stack_declares(p: Project) -> None:
+    p.file["secrets"]["key"]["name"] = "shared"
+    await p.deploy()
+    p.name = "blog"
+    del p.db["secrets"]
+    await p.deploy()
+    await remove(p)
+    assert (p.names("secret"), p.names("config")) == ({"shared"}, {"blog_site"})
+
+
+@simulated
 async def test_the_removal_of_a_network_in_use_is_retried(p: Project) -> None:
     await p.deploy()
     await p.sim.apply({"Name": "guest", "Image": "web:1", "Count": 1, "Networks": ["shop_default"]})

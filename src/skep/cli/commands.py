@@ -642,7 +642,6 @@ ALIASES = {
     "stack list": "ls",
     "stack remove": "rm",
     "stack down": "rm",
-    "stack config": "render",
 }
 """Docker's other names for commands. Only the Click parser knows them."""
 

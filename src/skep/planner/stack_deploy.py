@@ -96,6 +96,7 @@ class StackFacts:
 
     succeeded: all services of this generation were ready once.
     restores: the generation that this deploy rolls back to, or 0.
+    cannot_undo: a rollback on failure was requested, but no earlier deploy has succeeded.
     undone: the failure that made skep roll back, if any.
     conditions: those of the previous plan, if it was for this generation.
     """
@@ -108,6 +109,7 @@ class StackFacts:
     paused: str = ""
     succeeded: bool = False
     restores: int = 0
+    cannot_undo: bool = False
     undone: str = ""
     conditions: tuple[Condition, ...] = ()
 
@@ -268,7 +270,10 @@ def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: flo
     failed = _named(states, ServiceState.FAILED)
     # A rollback restores as much as it can, and an optional dependency does not stop the services that wait for it.
     can_continue = facts.restores or all(_is_optional(name, facts.services) for name in failed)
-    return "" if can_continue and _named(states, ServiceState.WAITING) else _explained(states, failed)
+    if not failed or (can_continue and _named(states, ServiceState.WAITING)):
+        return ""
+    note = " (not rolled back: no earlier deploy has succeeded)" if facts.cannot_undo else ""
+    return _explained(states, failed) + note
 
 
 def _is_optional(name: str, services: Sequence[ServiceFacts]) -> bool:

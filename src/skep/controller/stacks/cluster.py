@@ -97,14 +97,17 @@ class StackClusters:
         with suppress(NotFoundError):
             await (await self._clusters.manager(cluster)).remove_service(service.id)
 
-    async def remove_objects(self, key: Key, cluster: str, record: Record) -> str:
+    async def remove_objects(self, document: SpecDocument, cluster: str, record: Record) -> str:
         """Remove the networks, configs and secrets of a deleted stack. Returns the reason to retry, if any.
 
         They stay if services that skep must not remove still belong to the stack.
         """
         if await self._is_gone(cluster, record):
             return ""
+        key = document.key
         try:
+            if record.settled and (missed := await self.unmanaged(document, cluster)):
+                return f"service {missed[0].name} is not removed yet"
             remaining = () if await self._labelled(key.name, cluster) else await self.objects.remove(key, cluster)
         except (NotReadyError, UnavailableError) as error:
             remaining = (str(error),) if record.made_in else ()

@@ -215,7 +215,7 @@ class StackObjects:
         return [contents for document in others for contents in contents_of(document.history)]
 
     async def remove(self, key: Key, cluster: str) -> tuple[str, ...]:
-        """Remove all objects of a deleted stack. Returns the reasons to retry."""
+        """Remove the objects of a deleted stack, unless another stack shares them. Returns the reasons to retry."""
         async with self.lock(cluster):
             document = await self._catalog.get(key)
             if document is None or not document.removed:
@@ -223,7 +223,16 @@ class StackObjects:
             self.forget(key)
             async with self.driver(cluster, key.name) as driver:
                 inventory = await take_inventory(driver, key.name)
-                return await self._remove(key, driver, inventory, owned(inventory, contents_of(document.history)))
+                shared = await self._versions_of_live_stacks(cluster)
+                objects = [one for one in owned(inventory, contents_of(document.history)) if one.ref not in shared]
+                return await self._remove(key, driver, inventory, objects)
+
+    async def _versions_of_live_stacks(self, cluster: str) -> set[ObjectRef]:
+        """The configs and secrets in the kept revisions of the stacks that may be on this cluster."""
+        live = (one for one in await self._catalog.list(Kind.STACK) if not one.removed)
+        specs = (spec_of(revision.spec) for one in live for revision in readable(one.history))
+        stacks = (spec for spec in specs if isinstance(spec, StackSpec) and spec.cluster in ("", cluster))
+        return {(kind, data.deployed_as) for spec in stacks for kind, data in data_of(spec.contents)}
 
     async def _remove(
         self, key: Key, driver: ObjectDriver, inventory: Inventory, objects: Iterable[ClusterObject]

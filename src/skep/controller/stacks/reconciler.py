@@ -130,7 +130,7 @@ class StackReconciler:
             await self._records.write(record)
         facts = await self._facts(document, record, check.cluster, check.facts)
         if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
-            if not (hold := await self._clusters.remove_objects(key, check.cluster, record)):
+            if not (hold := await self._clusters.remove_objects(document, check.cluster, record)):
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
         plan = plan_stack(facts, self._clock.wall_s())
@@ -184,6 +184,7 @@ class StackReconciler:
             paused=paused_by(document),
             succeeded=deploy.succeeded,
             restores=deploy.restores,
+            cannot_undo=stack_of(document.spec).rollback_on_failure and not any(successful(document)),
             undone=document.history[0].why if is_automatic(document) else "",
             conditions=record.conditions if record.observed_generation == document.generation else (),
         )
