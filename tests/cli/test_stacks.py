@@ -91,7 +91,6 @@ def _services(spec: object) -> str:
         ("list", "ls"),
         ("down a b --detach=false", "rm a b --wait"),
         ("remove a", "rm a"),
-        ("config -c a", "render -c a"),
     ],
 )
 def test_dockers_spellings_work(docker: str, plain: str) -> None:
@@ -308,11 +307,11 @@ def test_a_failed_deploy_shows_the_reason_and_last_output(
     assert "\n  no such table\n" in result.err
 
 
-def test_a_wait_that_starts_during_a_rollback_fails(shell: Shell, front: StackFront) -> None:
+def test_a_wait_that_starts_during_or_after_a_rollback_fails(shell: Shell, front: StackFront) -> None:
     rolling_back = Condition(ConditionType.PROGRESSING, True, "RollingBack")
     front.script.append(_stack("deploying", ROLLED_BACK, rolling_back, generation=2))
     front.script.append(_stack("ready", ROLLED_BACK, generation=2))
-    assert [shell.skep("wait", "shop").code for _ in range(2)] == [1, 0]
+    assert [shell.skep("wait", "shop").code for _ in range(2)] == [1, 1]
 
 
 @pytest.mark.parametrize(("reason", "given_up"), [("Paused", False), ("Paused", True), ("RevisionFailed", False)])

@@ -4,6 +4,7 @@ import asyncio
 import re
 from base64 import b64encode
 from contextlib import suppress
+from dataclasses import replace
 
 import pytest
 
@@ -94,6 +95,18 @@ async def test_a_lost_state_keeps_the_names_in_use(p: Project) -> None:
     plan = await p.deploy()
     assert (plan.totals.adopted, plan.totals.restarts) == (2, 0)
     assert not {"created", "rotated"} & set(changes(plan).values())
+
+
+@simulated
+async def test_a_version_is_reused_after_docker_has_removed_its_label(p: Project) -> None:
+    await p.deploy()
+    p.contents["key"] = b"second"
+    await p.deploy()
+    version, objects = p.mounted("shop_db", "Secret")[0], p.swarm.objects.all
+    found = objects["secret", version]
+    objects[found.ref] = replace(found, labels={"com.docker.stack.namespace": "shop"})
+    plan = await p.deploy()
+    assert (plan.totals.restarts, changes(plan)) == (0, {"shop_key": "configured"})
 
 
 @simulated

@@ -398,6 +398,6 @@ def _goals(views: Mapping[str, View], keys: tuple[str, ...], gone: bool) -> list
 
 
 def _awaited_generation(view: View) -> int:
-    """While skep rolls a stack back, the wait is for the failed deploy, so that it does not report a success."""
-    is_rolling_back = any(one["reason"] == "RollingBack" for one in view["conditions"]) and rollback_detail(view)
-    return int(view["generation"]) - bool(is_rolling_back and view["observedGeneration"] == view["generation"])
+    """If skep has rolled a stack back, the wait is for the failed deploy, so that it does not report a success."""
+    is_rolled_back = view["kind"] == "stack" and rollback_detail(view)
+    return int(view["generation"]) - bool(is_rolled_back and view["observedGeneration"] == view["generation"])

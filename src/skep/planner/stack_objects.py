@@ -5,6 +5,7 @@ Configs and secrets are immutable, so each content is a separate *version* with 
 
 import hashlib
 import json
+import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -88,10 +89,18 @@ def stored_versions(ref: ObjectRef, history: Iterable[StackContents]) -> list[St
 
 
 def candidates(ref: ObjectRef, inventory: Inventory, stored: Sequence[StackData]) -> list[ClusterObject]:
-    """The existing versions, in the order of preference if several have the wanted content."""
+    """The existing versions, in the order of preference if several have the wanted content.
+
+    `docker stack deploy` removes the label that marks a version, so the stack's own versions are also found by name.
+    """
+    kind, name = ref
+    pattern = re.compile(re.escape(_version_name(name, "")) + "[0-9a-f]" * HASH_LENGTH)
+    own = (one for one in inventory.objects.values() if one.kind == kind and inventory.owns(one))
+    unmarked = [one for one in own if VERSION_LABEL not in one.labels and pattern.fullmatch(one.name)]
     current = stored[0].deployed_as if stored else ""
     return sorted(
-        inventory.versions(ref), key=lambda one: (not inventory.users.get(one.ref), one.name != current, one.name)
+        inventory.versions(ref) + unmarked,
+        key=lambda one: (not inventory.users.get(one.ref), one.name != current, one.name),
     )
 
 
@@ -105,9 +114,13 @@ def new_name(kind: DataKind, data: StackData, inventory: Inventory, stored: Sequ
         return data.name
     taken |= {one.deployed_as for one in stored}
     digest = data.digest
-    while (name := f"{data.name[: NAME_MAX - HASH_LENGTH - 1]}-{digest[:HASH_LENGTH]}") in taken:
+    while (name := _version_name(data.name, digest)) in taken:
         digest = hashlib.sha256(digest.encode()).hexdigest()
     return name
+
+
+def _version_name(name: str, digest: str) -> str:
+    return f"{name[: NAME_MAX - HASH_LENGTH - 1]}-{digest[:HASH_LENGTH]}"
 
 
 def labels_of(data: StackData) -> dict[str, str]:
@@ -135,7 +148,7 @@ def leftovers(
     `others` are the kept revisions of other stacks. Old versions that stay are omitted. A revision does not keep a
     network, because a rollback can create it again.
     """
-    in_files = declared(history[0])
+    in_files = declared(history[0]) | {(kind, data.deployed_as) for kind, data in data_of(history[0])}
     kept = {(kind, data.deployed_as) for contents in (*history, *others) for kind, data in data_of(contents)}
     for found in owned(inventory, history):
         users = sorted(inventory.users.get(found.ref, ()))
