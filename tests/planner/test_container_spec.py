@@ -117,6 +117,11 @@ def test_mounts_without_a_source_have_none_and_dockers_own_networks_take_no_name
     assert "NetworkingConfig" not in body
 
 
+def test_the_default_bridge_can_be_a_further_network() -> None:
+    body = rendered(replace(SMALL, networks=("front", "bridge")))
+    assert list(body["NetworkingConfig"]["EndpointsConfig"]) == ["front", "bridge"]
+
+
 def test_all_networks_are_joined_at_once_the_first_one_as_the_mode() -> None:
     body = rendered(replace(SMALL, networks=("front", "back")))
     assert body["HostConfig"]["NetworkMode"] == "front"

@@ -78,7 +78,7 @@ def render(spec: WorkloadSpec, image: str, controller: str, format: int = FORMAT
         "User": spec.user,
         "ExposedPorts": {_target(p): {} for p in spec.ports},
         "Healthcheck": health_check(spec.health_check) if spec.health_check else {},
-        "NetworkingConfig": _networking(spec),
+        "NetworkingConfig": _networking(spec, format),
         "Hostname": spec.hostname,
         "WorkingDir": spec.working_dir,
         "Tty": spec.tty,
@@ -196,16 +196,17 @@ def _resources(resources: Resources) -> dict[str, Json]:
     }
 
 
-def _networking(spec: WorkloadSpec) -> JsonObject:
+def _networking(spec: WorkloadSpec, format: int) -> JsonObject:
     """On user-defined networks, containers find each other by the workload's name, as in Swarm mode."""
     tasks = (f"tasks.{spec.name}", f"tasks.{spec.stack.service}") if spec.stack else ()
+    further = [name for name in spec.networks[1:] if spec.stack or (format >= 2 and name == "bridge")]
     ends: dict[str, Json] = {
         one.name: if_set(
             Aliases=None if one.name in BUILTIN_NETWORKS else list(dict.fromkeys((spec.name, *one.aliases, *tasks))),
             DriverOpts=dict(one.options),
         )
         for one in attachments_of(spec)
-        if one.options or one.name not in BUILTIN_NETWORKS or (spec.stack and one.name != spec.networks[0])
+        if one.options or one.name not in BUILTIN_NETWORKS or one.name in further
     }
     return {"EndpointsConfig": ends} if ends else {}
 
