@@ -221,7 +221,7 @@ def test_drift_is_repaired_and_a_drain_moves_replicas(swarm: World, tmp_path: Pa
     swarm.skep.run("activate", worker)
     stack.deploy()
     assert len(stack.tasks("running") & first) == 2
-    assert stack.spec("web")["TaskTemplate"]["Placement"] == {}
+    eventually(lambda: stack.spec("web")["TaskTemplate"]["Placement"], {})
     stack.remove()
 
 
