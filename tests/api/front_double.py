@@ -31,6 +31,7 @@ from skep.model.views import (
     PlanView,
     RecoveryView,
     RevisionView,
+    StackPlanView,
 )
 from skep.ports import Attach
 from skep.specs.parse import SourceFile
@@ -204,6 +205,10 @@ class FrontDouble:
         view = await self.view(key)
         self.shown[key] = replace(view, paused="")
         return ChangeView(str(key), "resumed", view.generation)
+
+    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None = None) -> PlanView:
+        view = await self.view(Key(Kind.STACK, stack))
+        return PlanView(view.key, "configured", stack=StackPlanView(restores=to or 1))
 
     async def rollback(
         self, key: Key, to: int | None, who: str, why: str = "", if_generation: int | None = None

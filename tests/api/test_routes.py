@@ -67,6 +67,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "fields": [{"field": "Count", "change": "changed", "old": "5", "new": "3", "secret": False}],
                 "effects": [effect("remove", 2), effect("keep", 3)],
                 "stack": None,
+                "rotated": [],
             },
             {
                 "key": "workload/new",
@@ -76,6 +77,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "fields": [],
                 "effects": [effect("create", 1)],
                 "stack": None,
+                "rotated": [],
             },
         ],
     )
@@ -432,7 +434,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/images/{which}",
         *(f"/v1/{kind}{rest}" for kind in ("groups", "workloads") for rest in KEY_PATHS),
         *(f"/v1/stacks{rest}" for rest in KEY_PATHS if rest != "/{name}/scale"),
-        *(f"/v1/stacks/{{name}}/{rest}" for rest in ("deploy", "plan", "services", "logs")),
+        *(f"/v1/stacks/{{name}}/{rest}" for rest in ("deploy", "plan", "rollback/plan", "services", "logs")),
         "/submit",
         "/status",
         "/healthz",

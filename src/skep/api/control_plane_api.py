@@ -112,6 +112,9 @@ class ControlPlaneApi(Protocol):
         `to` is that revision's generation. None selects the last revision that differs in more than the count.
         """
 
+    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None = None) -> PlanView:
+        """Return the effects of a stack's rollback, and change nothing."""
+
     async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
         """Pause rollouts. Healing and scaling continue (W49)."""
 

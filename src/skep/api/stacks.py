@@ -15,7 +15,18 @@ from pydantic import Field
 from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.logs import LOG_STREAM, Since, Tail, log_options, log_response
-from skep.api.schemas import FILE_NAME_MAX, FILES_MAX, Body, FileBody, IfGeneration, StrictRoute, Why, answer, answers
+from skep.api.schemas import (
+    FILE_NAME_MAX,
+    FILES_MAX,
+    Body,
+    FileBody,
+    IfGeneration,
+    RollbackBody,
+    StrictRoute,
+    Why,
+    answer,
+    answers,
+)
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
@@ -94,7 +105,7 @@ class StackServiceView:
 
 
 def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
-    """POST /v1/stacks/{name}/deploy and /plan. `parses` limits the threads that parse files."""
+    """POST /v1/stacks/{name}/deploy, /plan and /rollback/plan. `parses` limits the threads that parse files."""
     router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
     async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]]:
@@ -116,6 +127,11 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
         file, warnings = await read(name, body)
         (planned,) = await front.plan([file], ApplyOptions(Kind.STACK, body.adopt))
         return StackPlanResult(planned, warnings)
+
+    @router.post("/{name}/rollback/plan", response_model=answer(PlanView), operation_id="plan_stack_rollback")
+    async def plan_rollback(name: str, body: RollbackBody) -> PlanView:
+        """Preview a rollback without changing anything."""
+        return await front.plan_rollback(name, body.to, body.if_generation)
 
     return router
 

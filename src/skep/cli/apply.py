@@ -83,6 +83,10 @@ def _needs_total(found: Sequence[Change]) -> bool:
 
 def details(one: Change) -> list[str]:
     """The changed fields, then their effects on members. An older server may send neither."""
+    if one.get("rotated"):
+        from skep.cli.stack_tables import name_lines  # noqa: PLC0415 - only stacks need it
+
+        return name_lines(one["key"].partition("/")[2], one["rotated"])
     if one.get("stack"):
         from skep.cli.stack_tables import plan_lines  # noqa: PLC0415 - only stacks need it
 
@@ -330,8 +334,13 @@ def store(
 def _planned(client: Client, body: dict[str, Any], form: str) -> list[dict[str, Any]]:
     # A server of release 0.1.0 refuses `adopt` and `resolve` here, even when they are false.
     plans: list[dict[str, Any]] = post_files(client, "/v1/plan", {k: v for k, v in body.items() if v is not False})
-    emit(plans, form, lambda: _plan_lines(plans))
+    report_plans(plans, form)
     return plans
+
+
+def report_plans(plans: list[dict[str, Any]], form: str) -> None:
+    """Print the plans."""
+    emit(plans, form, lambda: _plan_lines(plans))
 
 
 def _plan_lines(plans: list[dict[str, Any]]) -> list[str]:

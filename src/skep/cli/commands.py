@@ -248,6 +248,8 @@ RESOLVE = Parameter(
 CASCADE = Parameter("cascade", "--cascade", switch=True, help="Also delete dependent groups and workloads.")
 ORPHAN = Parameter("orphan", "--orphan", switch=True, help="Leave the containers and machines running.")
 WHY = Parameter("why", "--why", metavar="TEXT", default="", help="Reason for the change, for history and events.")
+DRY_RUN = Parameter("dry_run", "--dry-run", "--pretend", switch=True, help="Show the plan and change nothing.")
+NO_PROGRESS = Parameter("quiet", "-q", "--quiet", switch=True, help="Show no progress while waiting.")
 WHY_FOR_EVENT = Parameter("why", "--why", metavar="TEXT", default="", help="Reason, recorded in the events.")
 IF_GENERATION = Parameter(
     "if_generation",
@@ -415,8 +417,8 @@ DEPLOY = (
         help="Send your registry logins. The server's own logins are always sent.",
     ),
     Parameter("adopt", "--adopt", switch=True, help="Take over a stack that is already running."),
-    Parameter("dry_run", "--dry-run", "--pretend", switch=True, help="Show the plan and change nothing."),
-    Parameter("quiet", "-q", "--quiet", switch=True, help="Show no progress while waiting."),
+    DRY_RUN,
+    NO_PROGRESS,
     DETACH,
 )
 
@@ -471,6 +473,7 @@ def _stack_commands() -> tuple[Command, ...]:
     only_names = Parameter("quiet", "-q", "--quiet", switch=True, help="Print only the names.")
     only_ids = Parameter("quiet", "-q", "--quiet", switch=True, help="Print only the IDs.")
     no_trunc = Parameter("no_trunc", "--no-trunc", switch=True, help="Print each replica on one line, however long.")
+    all_changes = Parameter("no_trunc", "--no-trunc", switch=True, help="Print all changes of each deploy.")
     to = Parameter(
         "to", "--to", metavar="GENERATION", convert=count, help="Revision to restore. [default: the previous deploy]"
     )
@@ -492,8 +495,8 @@ def _stack_commands() -> tuple[Command, ...]:
         Command("stack describe", "stacks:describe", STACK, OUTPUT),
         Command("stack logs", "stacks:logs", STACK, services, *LOG_OPTIONS),
         Command("stack inspect", "resources:inspect", STACK, OUTPUT_SPEC, fixed=fixed),
-        Command("stack history", "resources:history", STACK, OUTPUT, fixed=fixed),
-        Command("stack rollback", "stacks:rollback", STACK, to, *changes),
+        Command("stack history", "stacks:history", STACK, all_changes, OUTPUT),
+        Command("stack rollback", "stacks:rollback", STACK, to, DRY_RUN, NO_PROGRESS, *changes),
         Command("stack retry", "resources:retry", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),
         Command("stack pause", "resources:pause", STACK, WHY, OUTPUT, fixed=fixed),
         Command("stack resume", "resources:resume", STACK, WHY, *WAITS, OUTPUT, fixed=fixed),

@@ -1,10 +1,10 @@
-"""Formats a stack's plan, services and replicas."""
+"""Formats a stack's plan, services, replicas and history."""
 
 from __future__ import annotations
 
 from skep.blocking_http import read_json
 from skep.cli import tables
-from skep.cli.output import INDENT, Table, localised, plain
+from skep.cli.output import INDENT, Table, localised, moment, plain
 from skep.cli.tables import service_state
 
 TYPE_CHECKING = False
@@ -28,7 +28,7 @@ def plan_lines(plan: View) -> list[str]:
         *(("service", one["name"], one["change"], _service_effect(one)) for one in plan["services"]),
     )
     _, *aligned = Table(("", "", "", ""), rows).lines()
-    lines = []
+    lines = [f"Rollback to generation {plan['restores']}"] if plan.get("restores") else []
     for row, one in zip(aligned, (*objects, *plan["services"]), strict=True):
         fields = [line for field in one["fields"] for line in field_lines(field)]
         lines += [row.removesuffix("  -").rstrip(), *(INDENT + plain(line) for line in fields)]
@@ -156,3 +156,47 @@ def services(found: Sequence[View]) -> Table:
 def replicas(found: Sequence[View]) -> Table:
     """A line for each replica, as in `workload describe`."""
     return tables.replicas({"kind": "workload", "conditions": (), "members": [{**one, "machine": ""} for one in found]})
+
+
+# --- History
+
+CHANGE_WIDTH = 60
+
+
+def history(revisions: Sequence[View], no_trunc: bool) -> Table:
+    """A line for each deploy. A reason that only repeats the change is left out."""
+    rows = tuple(
+        (
+            str(one["generation"]),
+            moment(one["whenSeconds"]),
+            one["result"],
+            "removed" if one["removed"] else plain(_changes(one["changed"], no_trunc)) or "redeployed",
+            "" if one["why"] in one["changed"] else plain(one["why"]),
+            one["who"],
+        )
+        for one in revisions
+    )
+    return Table(("GENERATION", "WHEN", "RESULT", "CHANGE", "WHY", "WHO"), rows)
+
+
+def _changes(changes: Sequence[str], no_trunc: bool) -> str:
+    """The changes that fit the column, but at least one, and the number of the others."""
+    shown = len(changes)
+    while not no_trunc and shown > 1 and len("; ".join(changes[:shown])) > CHANGE_WIDTH:
+        shown -= 1
+    return "; ".join(changes[:shown]) + (f" (+{len(changes) - shown} more)" if shown < len(changes) else "")
+
+
+# --- Returning to Docker
+
+
+def name_lines(stack: str, rotated: Sequence[View]) -> list[str]:
+    """The lines that make a stack file refer to the deployed versions of its configs and secrets."""
+    lines = ["", "`docker stack deploy` fails unless you set these names in the stack file (version 3.5 or later):", ""]
+    for kind in dict.fromkeys(one["kind"] for one in rotated):
+        lines.append(f"{kind}s:")
+        for one in (one for one in rotated if one["kind"] == kind):
+            key = one["name"].removeprefix(f"{stack}_")
+            entry = f"# in the entry that has `name: {key}`" if key == one["name"] else f"{key}:"
+            lines += [f"  {plain(entry)}", f"    name: {plain(one['deployedAs'])}"]
+    return lines

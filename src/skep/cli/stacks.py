@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from skep.blocking_http import quoted
-from skep.cli import resources, stack_tables, tables
-from skep.cli.apply import report_changes, with_query
+from skep.cli import stack_tables, tables
+from skep.cli.apply import STACK_TIMEOUT_S, report_changes, report_plans, with_query, with_reason
 from skep.cli.output import Failure, Refusal, emit, plain, say, show, show_whole
 from skep.cli.resources import path_of
 
@@ -95,18 +95,49 @@ def logs(client: Client, name: str, selected: tuple[str, ...], **options: Any) -
     return print_logs(client, _path(name, "logs", selected), ", ".join(selected) or name, **options)
 
 
-def rollback(client: Client, **options: Any) -> None:
-    """Roll a whole stack back to an earlier deploy.
+def history(client: Client, name: str, no_trunc: bool, form: str) -> None:
+    """List the deploys of a stack.
 
-    Restores the services, configs and secrets of that deploy as a new revision. The data in volumes is not restored.
-    `skep stack history` lists the revisions.
+    Shows the time, result, changes, reason and author of each deploy, newest first.
 
     \b
     Examples:
-      skep stack rollback shop --wait
-      skep stack rollback shop --to 3 --why "revision 4 loses orders"
+      skep stack history shop
+      skep stack history shop --no-trunc
     """
-    resources.rollback(client, "stack", **options)
+    found = client.get(path_of("stack", name) + "/history")
+    table = stack_tables.history(found, no_trunc)
+    emit(found, form, lambda: table.lines() if no_trunc else show(table))
+
+
+def rollback(
+    client: Client,
+    name: str,
+    to: int | None,
+    dry_run: bool,
+    quiet: bool,
+    if_generation: int | None,
+    why: str,
+    wait: bool,
+    timeout_s: float,
+    form: str,
+) -> None:
+    """Roll a whole stack back to an earlier deploy.
+
+    Restores the services, configs and secrets of that deploy as a new generation, and prints the changes. The data in
+    volumes is not restored. `skep stack history` lists the generations.
+
+    \b
+    Examples:
+      skep stack rollback shop --dry-run
+      skep stack rollback shop --wait
+      skep stack rollback shop --to 3 --why "generation 4 loses orders"
+    """
+    path, body = path_of("stack", name) + "/rollback", with_reason({} if to is None else {"to": to}, why, if_generation)
+    if dry_run:
+        report_plans([client.post(f"{path}/plan", body, STACK_TIMEOUT_S)], form)
+    else:
+        report_changes(client, [client.post(path, body, STACK_TIMEOUT_S)], wait, timeout_s, form, quiet=quiet)
 
 
 def rm(

@@ -16,11 +16,11 @@ from skep.controller.clusters import Place, Topology
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
-from skep.controller.stacks.history import restored, retried, rollback_target
+from skep.controller.stacks.history import restored, retried, rollback_target, rotated_objects
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Role
-from skep.model.views import PLAIN, ApplyOptions, ChangeView
+from skep.model.views import PLAIN, ApplyOptions, ChangeView, PlanView, StackPlanView
 from skep.planner.messages import explain_field
 from skep.ports import Clock
 from skep.specs.canonical import hidden_faults, to_json
@@ -59,6 +59,7 @@ class _Update:
     spec: Spec
     author: Author
     deploy: Deploy | None = None
+    plan: StackPlanView | None = None
 
 
 class Commands:
@@ -137,7 +138,9 @@ class Commands:
         store = partial(self._store, author=author, adopt=options.adopt, resolve=resolve, only=options.if_generation)
         try:
             if isinstance(spec, StackSpec):
-                return await self._stacks().deploy(spec, request, options, partial(store, again=True))
+                return await self._stacks().deploy(
+                    spec, request, options, lambda stack, deploy: store(stack, again=True, deploy=deploy)
+                )
             return await store(spec)
         except OtherGenerationError as error:
             raise ConflictError(str(error)) from None
@@ -270,7 +273,8 @@ class Commands:
         if not await self._catalog.free(document):
             raise ConflictError(f"{key} was changed while it was being freed; try again")
         self._announce(key, "freed", document, self._author(who, why))
-        return ChangeView(str(key), "freed", document.generation)
+        rotated = rotated_objects(document) if key.kind is Kind.STACK else ()
+        return ChangeView(str(key), "freed", document.generation, rotated=rotated)
 
     async def _update(
         self,
@@ -282,13 +286,10 @@ class Commands:
     ) -> ChangeView:
         """Read the spec, transform it with `step` and store it. Starts over after a concurrent change."""
         for _ in range(WRITE_ATTEMPTS):
-            document = await self._catalog.sound(key)
-            if document.removed:
-                raise RefusedError(f"{key} is being deleted")
-            await self._require_generation(key, if_generation)
+            document = await self._updatable(key, if_generation)
             update = await step(document)
             try:
-                return await self._store(
+                change = await self._store(
                     update.spec,
                     update.author,
                     document.adopt,
@@ -298,7 +299,15 @@ class Commands:
                 )
             except OtherGenerationError:
                 continue
+            return replace(change, changed=(), fields=(), stack=update.plan) if update.plan else change
         raise _changed_too_often(key)
+
+    async def _updatable(self, key: Key, if_generation: int | None) -> SpecDocument:
+        document = await self._catalog.sound(key)
+        if document.removed:
+            raise RefusedError(f"{key} is being deleted")
+        await self._require_generation(key, if_generation)
+        return document
 
     async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
         """Store the same spec as a new generation, which resets the back-off (W38)."""
@@ -350,12 +359,20 @@ class Commands:
 
         async def stack_rolled_back(document: SpecDocument) -> _Update:
             spec, deploy = restored(rollback_target(document, to))
-            return _Update(spec, self._author(who, why or f"rollback to generation {deploy.restores}"), deploy)
+            plan = await self._stacks().plan_rollback(spec, deploy)
+            author = self._author(who, why or f"rollback to generation {deploy.restores}")
+            return _Update(spec, author, deploy, plan.stack)
 
         if key.kind is Kind.STACK:
             return await self._update(key, stack_rolled_back, if_generation, again=True)
         await self._refuse_owned("roll back", [key])
         return await self._update(key, rolled_back, if_generation)
+
+    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None) -> PlanView:
+        """Return the effects of a stack's rollback, and change nothing."""
+        document = await self._updatable(Key(Kind.STACK, stack), if_generation)
+        plan = await self._stacks().plan_rollback(*restored(rollback_target(document, to)))
+        return replace(plan, changed=(), fields=())
 
     async def pause(self, key: Key, record: Record, who: str, why: str = "") -> ChangeView:
         """Pause rollouts. Healing and scaling continue (W49).

@@ -442,6 +442,9 @@ class ControlPlane:
         complete = complete_generations(await self._record(key))
         return await self._commands.rollback(key, to, who, why, if_generation, complete)
 
+    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None = None) -> PlanView:
+        return await self._commands.plan_rollback(stack, to, if_generation)
+
     async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
         change = await self._commands.pause(key, await self._record(key), who, why)
         for one in await self._workloads_of(key):

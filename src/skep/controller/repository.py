@@ -246,11 +246,12 @@ class SpecCatalog:
         """Set or clear the pause, without a new generation. Raises like `undo`. Users' requests have no `term`."""
         await self._replace(before, replace(before, paused=paused), term)
 
-    async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> None:
+    async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> SpecDocument:
         """Update the deploy of a stack's newest revision. Raises like `undo`."""
-        history = (replace(before.history[0], deploy=deploy), *before.history[1:])
+        after = replace(before, history=(replace(before.history[0], deploy=deploy), *before.history[1:]))
         async with self._lock(before.key):
-            await self._replace(before, replace(before, history=history), term)
+            await self._replace(before, after, term)
+        return after
 
     async def _replace(self, before: SpecDocument, after: SpecDocument, term: int | None) -> None:
         stored = await self._store.get(spec_path(before.key))

@@ -13,8 +13,8 @@ from itertools import pairwise, zip_longest
 from typing import Any, Literal
 
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
-from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
-from skep.model.state import Desired, Record, Revision
+from skep.model.spec import GroupSpec, Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.state import Deploy, Desired, Record, Revision
 from skep.model.views import FieldView, RevisionView
 from skep.planner.messages import explain_field
 from skep.specs.canonical import hidden_text, looks_secret, shown_text, stack_summary, to_json
@@ -157,7 +157,8 @@ def _is_template(revision: Revision, before: Revision | None) -> bool:
     """Whether the revision changes more than the count, is an automatic rollback, or gave a stack other images."""
     if before is None or revision.removed or before.removed or revision.automatic:
         return True
-    return revision.deploy not in (None, before.deploy) or not same_but_for_count(before.spec, revision.spec)
+    old, new = (replace(one.deploy or Deploy(), failed=False, changes=()) for one in (before, revision))
+    return new not in (Deploy(), old) or not same_but_for_count(before.spec, revision.spec)
 
 
 # --- Paused rollouts
@@ -362,6 +363,7 @@ def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
 
 def history_view(document: SpecDocument, hide: Callable[[str], str] | None = None) -> tuple[RevisionView, ...]:
     """Return the kept revisions, newest first. `hide` masks sensitive values with a keyed hash (W48)."""
+    is_stack = document.key.kind is Kind.STACK
     return tuple(
         RevisionView(
             r.generation,
@@ -370,8 +372,9 @@ def history_view(document: SpecDocument, hide: Callable[[str], str] | None = Non
             r.removed,
             shown_spec(r.spec, hide),
             r.why,
-            _changed(b, r, hidden=hide is not None),
+            _deploy_changes(b, r) if is_stack else _changed(b, r, hidden=hide is not None),
             r.automatic,
+            _deploy_result(document, r) if is_stack else "",
         )
         for r, b in zip_longest(document.history, document.history[1:])
     )
@@ -380,7 +383,25 @@ def history_view(document: SpecDocument, hide: Callable[[str], str] | None = Non
 def _changed(before: Revision | None, revision: Revision, *, hidden: bool) -> tuple[str, ...]:
     if revision.removed or before is None or before.removed:
         return ()
-    return (*changes(before.spec, revision.spec, hidden=hidden), *_moved_tags(before, revision))
+    return changes(before.spec, revision.spec, hidden=hidden)
+
+
+def _deploy_result(document: SpecDocument, revision: Revision) -> str:
+    deploy = revision.deploy or Deploy()
+    if revision.removed:
+        return ""
+    if deploy.succeeded or deploy.failed:
+        return "succeeded" if deploy.succeeded else "failed"
+    if revision.generation < document.generation:
+        return "incomplete"
+    return "paused" if document.paused else "deploying"
+
+
+def _deploy_changes(before: Revision | None, revision: Revision) -> tuple[str, ...]:
+    deploy = revision.deploy or Deploy()
+    if deploy.restores:
+        return (f"rollback to generation {deploy.restores}",)
+    return tuple(dict.fromkeys((*deploy.changes, *(_moved_tags(before, revision) if before else ()))))
 
 
 def _moved_tags(before: Revision, revision: Revision) -> Iterator[str]:
@@ -389,4 +410,14 @@ def _moved_tags(before: Revision, revision: Revision) -> Iterator[str]:
     for one in revision.deploy.images if revision.deploy else ():
         old = earlier.get((one.service, one.image_spec), one.identity)
         if old != one.identity:
-            yield f"{one.service}.Image {old[:19]} -> {one.identity[:19]}"
+            yield image_change(one.service, f"@{old}", f"@{one.identity}")
+
+
+def image_change(service: str, old: str, new: str) -> str:
+    """Describe a service's new image by the part that differs: the name, the tag, or the start of the digest."""
+    (old, _, old_digest), (new, _, new_digest) = old.partition("@"), new.partition("@")
+    if old == new:
+        old, new = old_digest[:19] or old, new_digest[:19] or new
+    elif old.rpartition("/")[0] == new.rpartition("/")[0]:
+        old, new = old.rpartition("/")[2], new.rpartition("/")[2]
+    return f"{service}.Image {old} -> {new}"

@@ -451,11 +451,15 @@ class Deploy:
 
     restores: the generation that it rolls back to, or 0.
     images: those that ran when it succeeded. Until then, those that a rollback must restore.
+    failed: it has failed at some time. It may still have succeeded later.
+    changes: a summary of its plan, for the history.
     """
 
     succeeded: bool = False
     restores: int = 0
     images: tuple[ServiceImage, ...] = ()
+    failed: bool = False
+    changes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

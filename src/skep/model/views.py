@@ -108,6 +108,9 @@ class RevisionView:
 
     `why` is the reason given, if any. `changed` summarises the differences from the previous revision; it is empty for
     an identical spec and for the oldest entry. `automatic` marks a rollback by skep after a failed rollout.
+
+    For a stack, `changed` summarises the plan of the deploy. `result` is succeeded, failed, deploying, paused or
+    incomplete (replaced before it ended). It is empty for deletions and for other kinds.
     """
 
     generation: int
@@ -118,6 +121,7 @@ class RevisionView:
     why: str = ""
     changed: tuple[str, ...] = ()
     automatic: bool = False
+    result: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,12 +211,14 @@ class StackTotalsView:
 
 @dataclass(frozen=True, slots=True)
 class StackPlanView:
-    """The effects of deploying a stack, compared with the live cluster."""
+    """The effects of deploying a stack, compared with the live cluster. `restores` is the generation that a rollback
+    returns to, or 0."""
 
     services: tuple[ServicePlanView, ...] = ()
     objects: tuple[ObjectPlanView, ...] = ()
     totals: StackTotalsView = StackTotalsView()
     notes: tuple[str, ...] = ()
+    restores: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,7 +239,8 @@ class PlanView:
 @dataclass(frozen=True, slots=True)
 class ChangeView:
     """The result of an apply or delete for one object. `changed` summarises the differences, `fields` gives their
-    values, and `effects` says how members are affected. `stack` is set for the deploy of a stack."""
+    values, and `effects` says how members are affected. `stack` is set for the deploy or rollback of a stack.
+    `rotated` lists the configs and secrets of a freed stack that are deployed under another name than in its files."""
 
     key: str
     change: str
@@ -242,6 +249,7 @@ class ChangeView:
     fields: tuple[FieldView, ...] = ()
     effects: tuple[EffectView, ...] = ()
     stack: StackPlanView | None = None
+    rotated: tuple[ObjectPlanView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,14 +1,19 @@
-"""Chooses the deploy that a stack rolls back to."""
+"""A stack's deploys: their summaries, and the one that a rollback returns to."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import takewhile
 
-from skep.controller.revisions import revision_to
-from skep.model.errors import RefusedError
+from skep.controller.revisions import image_change, revision_to
+from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import StackSpec
 from skep.model.state import Deploy, Revision, ServiceImage
+from skep.model.views import ObjectPlanView, ServicePlanView, StackPlanView
+from skep.planner.stack_objects import data_of
 from skep.store.documents import SpecDocument, readable, spec_of
+
+NAMES_MAX = 3
+"""A summary counts the created or adopted services if there are more than this."""
 
 
 def stack_of(text: bytes) -> StackSpec:
@@ -31,7 +36,7 @@ def adopts(document: SpecDocument) -> bool:
 def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
     """The spec and deploy that repeat the newest generation. --prune ends with the deploy that succeeded."""
     spec, last = stack_of(document.spec), current_deploy(document)
-    rollback = replace(last, succeeded=False) if last.restores else None
+    rollback = replace(last, succeeded=False, failed=False) if last.restores else None
     return replace(spec, prune=spec.prune and not last.succeeded), rollback
 
 
@@ -54,6 +59,9 @@ def differs(revision: Revision, spec: StackSpec, images: Sequence[ServiceImage])
 def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
     """Return the revision `generation`, or else the last successful deploy that differs from the running one."""
     if generation is not None:
+        kept = [str(one.generation) for one in document.history]
+        if str(generation) not in kept:
+            raise NotFoundError(f"{document.key} has no generation {generation}; its history has {', '.join(kept)}")
         revision = revision_to(document, generation)
         if revision not in _since_deletion(document):
             raise RefusedError(
@@ -74,3 +82,46 @@ def restored(revision: Revision) -> tuple[StackSpec, Deploy]:
     """The spec and deploy that return to a revision. They remove only the services that were added since."""
     images = revision.deploy.images if revision.deploy else ()
     return replace(stack_of(revision.spec), prune=False), Deploy(restores=revision.generation, images=images)
+
+
+def rotated_objects(document: SpecDocument) -> tuple[ObjectPlanView, ...]:
+    """The configs and secrets that are deployed under another name than `docker stack deploy` would use."""
+    if document.fault or document.removed:
+        return ()
+    return tuple(
+        ObjectPlanView(kind, data.name, "rotated", data.deployed_as)
+        for kind, data in data_of(stack_of(document.spec).contents)
+        if data.deployed_as != data.name
+    )
+
+
+def summary(stack: str, plan: StackPlanView) -> Iterator[str]:
+    """Summarise a plan for the history. Viewers can read it, so the only values are images and counts."""
+    prefix = f"{stack}_"
+
+    def services(change: str) -> list[str]:
+        return [one.name.removeprefix(prefix) for one in plan.services if one.change == change]
+
+    for change in ("created", "adopted"):
+        if names := services(change):
+            yield f"{len(names)} services {change}" if len(names) > NAMES_MAX else f"{', '.join(names)} {change}"
+    yield from (f"{name} removed" for name in services("removed"))
+    yield from (
+        f"{one.kind} {one.name.removeprefix(prefix)} rotated" for one in plan.objects if one.change == "rotated"
+    )
+    for service in plan.services:
+        yield from _service_summary(service.name.removeprefix(prefix), service)
+    yield from (f"{name} orphaned" for name in services("orphaned"))
+
+
+def _service_summary(name: str, service: ServicePlanView) -> Iterator[str]:
+    others = []
+    for one in service.fields:
+        if one.field == "Image":
+            yield image_change(name, one.old, one.new)
+        elif one.field in ("Replicas", "Count") and one.change == "changed":
+            yield f"{name}.Replicas {one.old} -> {one.new}"
+        else:
+            others.append(one.field.partition(".")[0])
+    if others:
+        yield f"{name}: {', '.join(dict.fromkeys(others))} changed"

@@ -14,7 +14,7 @@ from skep.controller.revisions import fields, is_secret
 from skep.controller.stack_services import ClientLogins, choose_image
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
-from skep.model.engine import LIVE, Node, Service, Task
+from skep.model.engine import LIVE, Node, PinnedImage, Service, Task
 from skep.model.errors import NotFoundError, SkepError
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import StackContents
@@ -78,7 +78,10 @@ class ServicePreview:
             return ServicePlanView(spec.name, "created")
         own, record = survey.own_workload(spec.name), await self.record(spec.key)
         resolve = resolve and (record.claimed or bool(record.ledger.applied))
-        image = await choose_image(swarm.manager, spec, live, resolve=resolve, login=self.client_logins.of(spec))
+        if pin := survey.restored_image(spec.name):
+            image = PinnedImage(pin.image, pin.platforms)
+        else:
+            image = await choose_image(swarm.manager, spec, live, resolve=resolve, login=self.client_logins.of(spec))
 
         def compare(service: Service, nodes: Sequence[Node]) -> ServiceChange:
             return service_change(
@@ -96,7 +99,7 @@ class ServicePreview:
             tuple(map(_redacted, change.fields)),
             replicas,
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
-            note=_note(live, spec, change, is_taken_back=own is not None and not is_managed),
+            note=_note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin)),
         )
 
     async def _from_workload(self, survey: Survey, spec: WorkloadSpec, resolve: bool) -> ServicePlanView:
@@ -106,10 +109,16 @@ class ServicePreview:
             return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
         changed, note = fields(stored.spec, to_json(spec)), ""
         replicas, restarts = _counts(await self.predictor.of(stored, spec))
-        if resolve and replicas > restarts and not survey.unreachable:
+        kept = min(replicas, spec.count) if spec.mode == "replicated" else replicas
+        if pin := survey.restored_image(spec.name):
+            record = await self.record(spec.key)
+            running = replace(pin, image=record.image, image_id=record.image_id)
+            if record.image_spec == pin.image_spec and running.identity != pin.identity:
+                restarts, note = kept, "returns to the earlier image of the tag"
+        elif resolve and replicas > restarts and not survey.unreachable:
             with suppress(SkepError):
                 if await self.reconciler.has_newer_image(stored):
-                    restarts, note = min(replicas, spec.count) if spec.mode == "replicated" else replicas, _TAG_MOVED
+                    restarts, note = kept, _TAG_MOVED
         change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
         return ServicePlanView(spec.name, change, changed, replicas, restarts, note)
 
@@ -161,8 +170,8 @@ async def _dirty_tasks(
     return dirty
 
 
-def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_back: bool) -> str:
-    has_new_image = any(one.field == "Image" for one in change.fields)
+def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_back: bool, is_pinned: bool) -> str:
+    has_new_image = not is_pinned and any(one.field == "Image" for one in change.fields)
     notes = {
         "last deployed outside skep": is_taken_back,
         _TAG_MOVED: has_new_image and running_image(live.spec, origin_of(spec).body) is not None,
@@ -185,7 +194,7 @@ async def _orphan(survey: Survey, name: str) -> ServicePlanView:
         replicas = _replicas(live, await _live_tasks(survey.manager, live))
     elif not survey.manager and isinstance(spec := spec_of(survey.stored[name].spec), WorkloadSpec):
         replicas = spec.count
-    return ServicePlanView(name, "removed" if survey.spec.prune else "orphaned", replicas=replicas)
+    return ServicePlanView(name, "removed" if survey.removes(name) else "orphaned", replicas=replicas)
 
 
 def totals(services: Sequence[ServicePlanView]) -> StackTotalsView:

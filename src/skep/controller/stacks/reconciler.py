@@ -134,6 +134,8 @@ class StackReconciler:
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
         plan = plan_stack(facts, self._clock.wall_s())
+        if plan.failure and not (deploy := current_deploy(document)).failed:
+            document = await self._catalog.set_deploy(document, replace(deploy, failed=True), self._records.term)
         if plan.failure and not deployed_elsewhere(facts) and await self._roll_back(document, plan.failure):
             return ReconcileResult(0.0)
         await self._act(document, check, plan)

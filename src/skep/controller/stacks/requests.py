@@ -1,23 +1,24 @@
 """Checks, plans and deploys the stacks of a request. A plan and a deploy make the same decision from the same facts."""
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from skep.controller.repository import SpecCatalog, require_generation
 from skep.controller.revisions import fields
 from skep.controller.stacks.admission import stack_faults
-from skep.controller.stacks.history import current_deploy, stack_of
+from skep.controller.stacks.history import current_deploy, stack_of, summary
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.workloads import CONTAINERS
 from skep.model.errors import Fault, InvalidError, RefusedError, UnavailableError
 from skep.model.spec import Spec, StackSpec
-from skep.model.state import Revision
+from skep.model.state import Deploy, Revision
 from skep.model.views import ApplyOptions, ChangeView, ObjectPlanView, PlanView, ServicePlanView, StackPlanView
 from skep.planner import engine_stacks
 from skep.planner.messages import explain_field
+from skep.planner.stack_objects import data_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 
@@ -53,12 +54,17 @@ class StackRequests:
         survey = await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
         return await self._plan(survey, options)
 
+    async def plan_rollback(self, spec: StackSpec, deploy: Deploy) -> PlanView:
+        """Return the effects of restoring a revision."""
+        survey = await self.surveyor.survey(spec, await self.surveyor.locate(spec, [spec]), [spec])
+        return await self._plan(replace(survey, rollback=deploy), ApplyOptions())
+
     async def deploy(
         self,
         spec: StackSpec,
         request: Sequence[Spec],
         options: ApplyOptions,
-        store: Callable[[StackSpec], Awaitable[ChangeView]],
+        store: Callable[[StackSpec, Deploy], Awaitable[ChangeView]],
     ) -> ChangeView:
         """Create the stack's objects and `store` a new generation, unless the stack is unchanged.
 
@@ -73,8 +79,11 @@ class StackRequests:
                 raise InvalidError(faults)
             await self._remember_logins(spec, options)
             plan = await self._plan(survey, options)
+            deploy = Deploy(changes=tuple(summary(spec.name, plan.stack or StackPlanView())))
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
-                stored = await (self.catalog.require(spec.key) if plan.change == "unchanged" else store(survey.spec))
+                stored = await (
+                    self.catalog.require(spec.key) if plan.change == "unchanged" else store(survey.spec, deploy)
+                )
         return ChangeView(plan.key, plan.change, stored.generation, plan.changed, plan.fields, stack=plan.stack)
 
     async def _remember_logins(self, spec: StackSpec, options: ApplyOptions) -> None:
@@ -86,11 +95,12 @@ class StackRequests:
     async def _plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
         spec, stored = survey.spec, await self.catalog.get(survey.spec.key)
         before = None if stored is None or stored.removed else stored
-        same = _same_deploy(before, spec, options)
+        restores = survey.rollback.restores if survey.rollback else 0
+        same = None if restores else _same_deploy(before, spec, options)
         reasons = await self.redeploy_reasons(same) if same else ()
         is_new = same is None or bool(reasons)
         # Without a reason to deploy, the tags have just been found unchanged.
-        resolve = options.resolve or (is_new and spec.resolve_image == "always")
+        resolve = options.resolve or (is_new and not restores and spec.resolve_image == "always")
         try:
             services = await self.services.plan(survey, resolve=resolve)
         except UnavailableError as error:
@@ -102,7 +112,7 @@ class StackRequests:
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             notes += [] if is_new else [f"generation {before.generation} is still being deployed"]
-        view = StackPlanView(services, objects, totals(services), tuple(notes))
+        view = StackPlanView(services, objects, totals(services), tuple(notes), restores)
         if before is None or not is_new:
             return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
         own = tuple(one for one in fields(before.spec, to_json(spec)) if _OWN_FIELD.match(one.field))
@@ -138,6 +148,17 @@ def _notes(survey: Survey, before: SpecDocument | None) -> list[str]:
     notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
     if survey.unreachable:
         notes.append(f"not compared with the cluster, and the deploy waits for it: {survey.unreachable}")
+    if survey.rollback and not survey.unreachable:
+        notes += _rollback_obstacles(survey)
     if before and before.paused and not before.paused.automatic:
         notes.append(f"the stack is paused: services change after `skep stack resume {survey.spec.name}`")
     return notes
+
+
+def _rollback_obstacles(survey: Survey) -> Iterator[str]:
+    for kind, data in data_of(survey.spec.contents):
+        if (kind, data.deployed_as) not in survey.inventory.objects and not data.body.get("Driver"):
+            yield f"the rollback cannot finish: {kind} {data.deployed_as} is missing. Deploy from the files instead"
+    for one in survey.workloads:
+        if one.name in survey.services and one.name not in survey.stored:
+            yield f"the rollback cannot finish: skep does not manage {one.name}. Deploy from the files with --adopt"

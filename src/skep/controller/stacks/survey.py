@@ -14,6 +14,7 @@ from skep.model.engine import ClusterKind, ClusterSnapshot, Service
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
+from skep.model.state import Deploy, ServiceImage
 from skep.planner.docker_limits import endpoint_refusal
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stack_objects import Inventory
@@ -33,6 +34,7 @@ class Survey:
     neighbours: the request's other specs for this cluster.
     manager, services: set only on a reachable Swarm.
     unreachable: the reason why the inventory and the services are unknown, if they are.
+    rollback: set if the request is a rollback.
     """
 
     spec: StackSpec
@@ -49,6 +51,19 @@ class Survey:
     manager: Engine | None = None
     services: Mapping[str, Service] = field(default_factory=dict)
     unreachable: str = ""
+    rollback: Deploy | None = None
+
+    def restored_image(self, name: str) -> ServiceImage | None:
+        """The image that a rollback pins the service to, if any."""
+        images = self.rollback.images if self.rollback else ()
+        return next((one for one in images if f"{self.spec.name}_{one.service}" == name), None)
+
+    def removes(self, orphan: str) -> bool:
+        """Whether the request removes a service that is in no file."""
+        if self.rollback is None:
+            return self.spec.prune
+        own = self.own_workload(orphan)
+        return bool(own and own.owner and own.owner.created_in > self.rollback.restores)
 
     def own_workload(self, name: str) -> SpecDocument | None:
         """The stack's workload of this name, unless it is being deleted."""
