@@ -43,3 +43,11 @@ def test_a_job_counts_its_latest_run_and_retries_on_other_nodes(iteration: int, 
     found = member(replace(SERVICE, job_iteration=iteration), [running, failed, retried], job)
     assert (found.running, found.completed, found.failed) == counts
     assert shown_tasks(job, [running, failed, retried]) == (running, retried)
+
+
+@pytest.mark.parametrize(("attempts", "failed"), [(0, 0), (2, 1), (3, 0)])
+def test_a_global_job_fails_at_its_limit_although_swarm_retries_it(attempts: int, failed: int) -> None:
+    history = [*ended("new", "new", "new", state="failed"), *tasks("new", desired="complete")]
+    shown = [replace(task, slot=0, job_iteration=0) for task in history]
+    job = replace(WEB, mode="global", restart=Restart(attempts, policy="until-success"))
+    assert member(replace(SERVICE, job_iteration=0), shown, job, [NODE]).failed == failed

@@ -151,6 +151,8 @@ def counted(
         place_of(t) not in live or not _starts_first(service) for t in running_on(tasks, nodes) if _is_stopping(t)
     )
     ended = _job_results(service, last.values(), nodes) if spec.restart.once else Counter()
+    if spec.mode == "global" and service.job_iteration is not None:
+        ended["failed"] += _over_limit(spec.restart, [t for t in tasks if place_of(t) in live])
     trouble = _trouble(spec, service, tasks, wall_s)
     if not trouble.text and (ended["shutdown"] or (was_stopped and spec.restart.policy == "none")):
         trouble = Trouble(None, STOPPED)
@@ -267,6 +269,12 @@ def _not_replaced(
     failed = [t for t in over if t.state != "complete" or not spec.restart.may_complete]
     completed = min(len(over) - len(failed), missing)
     return completed, failed[: missing - completed] if has_restart_limit(spec) else ()
+
+
+def _over_limit(restart: Restart, tasks: Sequence[Task]) -> int:
+    """The number of replicas that failed more often than allowed. Swarm ignores the limit of a global job."""
+    failures = Counter(place_of(t) for t in tasks if t.state in FAILED)
+    return sum(0 < restart.attempts_max < count for count in failures.values())
 
 
 def has_restart_limit(spec: WorkloadSpec) -> bool:
