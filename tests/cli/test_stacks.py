@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from skep.cli import click_parser, commands, stack_tables, tables, wait
+from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
@@ -218,6 +219,9 @@ def test_a_plan_shows_fields_restarts_and_totals(shell: Shell, front: StackFront
             " added: ReadOnly Target=/b",
         ),
         ("Configs", '[{"ConfigName":"a","File":{"Mode":256,"UID":"0"}}]', "", " removed: ConfigName=a Mode=0400"),
+        ("Secrets", '[{"File":{"Name":"k"},"SecretName":"a"}]', '[{"File":{"Name":"k"},"SecretName":"b"}]', ": a -> b"),
+        ("Args", '["-a","--mail=a","-z"]', '["-a","--mail=b","-z"]', ': "--mail=a" -> "--mail=b"'),
+        ("Args", '["-v"]', '["-v","-v"]', ' added: "-v"'),
     ],
 )
 def test_fields_are_shown_in_the_units_of_stack_files(name: str, old: str, new: str, expected: str) -> None:
@@ -228,6 +232,40 @@ def test_fields_are_shown_in_the_units_of_stack_files(name: str, old: str, new: 
 def test_an_adoption_ends_with_its_totals(shell: Shell, front: StackFront) -> None:
     front.effects = StackPlanView(totals=StackTotalsView(adopted=14))
     assert shell.skep(*DEPLOY, "--adopt").out.endswith("14 services adopted, 0 restart\n")
+
+
+def test_an_adopted_stack_is_not_shown_as_created(shell: Shell, front: StackFront) -> None:
+    assert "stack/shop  created" in shell.skep(*DEPLOY).out
+    front.effects = StackPlanView(totals=StackTotalsView(adopted=1))
+    assert "stack/shop  adopted" in shell.skep(*DEPLOY, "--adopt").out
+
+
+def test_the_servers_errors_get_a_file_and_line(
+    shell: Shell, front: StackFront, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def refuse(files: Sequence[SourceFile], options: ApplyOptions) -> None:
+        paths = ("services.web.image", "services.web.ports", "services.web.eu.ports", "")
+        raise InvalidError([Fault("wrong", path, files[0].name) for path in paths])
+
+    monkeypatch.setattr(front, "plan", refuse)
+    Path("more.yml").write_text("services:\n  web:\n    ports: ['80:80']\n  web.eu: {image: web}")
+    assert [line.strip() for line in shell.skep(*DEPLOY, "-c", "more.yml", "--dry-run").err.splitlines()[-4:]] == [
+        "stack.yml:2: services.web.image: wrong",
+        "more.yml:3: services.web.ports: wrong",
+        "more.yml:4: services.web.eu.ports: wrong",
+        "stack.yml, more.yml: wrong",
+    ]
+
+
+def test_the_list_names_orphaned_services(shell: Shell, front: StackFront) -> None:
+    (front.shown[Key.parse(STACK.key)],) = _stack("orphaned")
+    assert "orphaned: web (deploy with --prune to remove)" in shell.skep("stack", "ls").out
+
+
+def test_rm_lists_the_services_and_keeps_volumes(shell: Shell) -> None:
+    *_, service, others = shell.skep("stack", "rm", "shop").out.splitlines()
+    assert service == "  removes service shop_web"
+    assert others.endswith("keeps its volumes")
 
 
 def test_lists_and_descriptions(shell: Shell) -> None:
@@ -281,6 +319,24 @@ def test_a_wait_shows_each_service_unless_quiet(shell: Shell, front: StackFront,
     result = shell.skep(*DEPLOY, "--profile=debug", "--detach=false", f"--quiet={quiet}")
     assert (result.code, front.polls) == (0, 2)
     assert result.err == "" if quiet else "shop_web 0/1 Waiting: waits for db" in result.err
+
+
+def test_a_wait_does_not_show_unchanged_services_as_deploying(shell: Shell, front: StackFront) -> None:
+    members = (
+        replace(STACK.members[0], life="deploying"),
+        MemberView("shop_old", "old", "removing", running=3, wanted=0),
+    )
+    front.script.extend(
+        [(replace(STACK, observed_generation=0),), (replace(STACK, converged=False, members=members),), (STACK,)]
+    )
+    progress = shell.skep(*DEPLOY, "--wait").err
+    for line in ("stack/shop - Pending\n", "shop_db 1/1 Checking\n", "shop_old 3 left Removing\n"):
+        assert line in progress
+
+
+def test_a_timeout_says_how_to_continue(shell: Shell, front: StackFront) -> None:
+    front.script.append(_stack("deploying"))
+    assert "skep keeps trying. Run `skep wait stack/shop`" in shell.skep(*DEPLOY, "--wait", "--timeout", "0").err
 
 
 @pytest.mark.parametrize(

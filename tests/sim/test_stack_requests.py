@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from skep.controller.stacks.workloads import workloads_of
-from skep.model.errors import ConflictError, InvalidError, RefusedError
+from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.views import ApplyOptions, FieldView, StackTotalsView
 from skep.specs.parse import SourceFile
@@ -47,6 +47,25 @@ async def test_all_faults_are_reported_at_once(p: Project) -> None:
         "services.web.ports: port 80/tcp is also published by proxy",
         "networks.back: services on a Swarm cannot use a local bridge network",
     ]
+
+
+@simulated
+async def test_values_that_a_manager_rejects_are_explained(p: Project) -> None:
+    small = {"memory": "1M", "cpus": "0.0001"}
+    p.web["deploy"] = {"placement": {"constraints": ["a = b"]}, "resources": {"limits": small, "reservations": small}}
+    assert [fault.removeprefix("services.web.deploy.") for fault in await refusal(p)] == [
+        "resources.limits.memory: must be at least 6MiB: Docker cannot start a container with less",
+        "placement.constraints: 'a = b' must have the form KEY == VALUE or KEY != VALUE",
+        "resources.limits.cpus: must be at least 0.001 on a Swarm",
+        "resources.reservations.cpus: must be at least 0.001 on a Swarm",
+        "resources.reservations.memory: must be at least 4MiB on a Swarm",
+    ]
+
+
+@simulated
+async def test_an_unknown_stack_suggests_adopt(p: Project) -> None:
+    with pytest.raises(NotFoundError, match="deploy -c FILE shop --adopt"):
+        await p.core.view(SHOP)
 
 
 @simulated
@@ -146,6 +165,21 @@ async def test_text_that_is_not_unicode_is_a_fault(p: Project) -> None:
 
 
 # --- Plans
+
+
+@simulated
+async def test_a_plan_names_the_constraints_that_no_node_meets(p: Project) -> None:
+    async def note(*constraints: str, replicas: int = 1) -> str:
+        p.web["deploy"] = {"replicas": replicas, "placement": {"constraints": constraints}}
+        [plan] = await p.core.plan(request(p.spec()), ApplyOptions())
+        assert plan.stack is not None
+        return plan.stack.services[1].note
+
+    worker, manager, label = "node.role == worker", "node.role == manager", "node.labels.disk == ssd"
+    assert await note(worker, label) == f"warning: no available node meets {label}"
+    assert await note(label, replicas=0) == await note("node.ip == 10.0.0.0/8") == await note(worker) == ""
+    await p.deploy()
+    assert await note(worker, manager) == f"warning: no available node meets {worker} and {manager}"
 
 
 @simulated

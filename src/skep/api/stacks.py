@@ -4,9 +4,10 @@ import asyncio
 import base64
 import errno
 import posixpath
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Annotated, Literal
+from typing import TYPE_CHECKING, Annotated, Literal
 
 from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
@@ -33,6 +34,9 @@ from skep.model.stack import ResolveImage
 from skep.model.views import ApplyOptions, ChangeView, KeyView, MemberView, PlanView
 from skep.specs.parse import SourceFile, prepared
 from skep.specs.stack import request_text
+
+if TYPE_CHECKING:
+    from skep.specs.compose.reader import Stack
 
 Names = Annotated[list[Annotated[str, Field(max_length=FILE_NAME_MAX)]], Field(max_length=FILES_MAX, fail_fast=True)]
 
@@ -108,25 +112,27 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
     """POST /v1/stacks/{name}/deploy, /plan and /rollback/plan. `parses` limits the threads that parse files."""
     router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
-    async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]]:
+    async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
         async with parses:
             return await asyncio.to_thread(_read, name, body)
 
     @router.post("/{name}/deploy", response_model=answer(StackDeployResult), operation_id="deploy_stack")
     async def deploy(name: str, body: StackDeployBody, request: Request) -> StackDeployResult:
         """Create or update a stack from stack files."""
-        file, warnings = await read(name, body)
+        file, stack = await read(name, body)
         logins = {} if body.registry_auth is None else {name: body.registry_auth}
         options = ApplyOptions(Kind.STACK, body.adopt, why=body.why, if_generation=body.if_generation, logins=logins)
-        (change,) = await front.apply([file], who(request), options)
-        return StackDeployResult(change, warnings)
+        with _located_errors(stack):
+            (change,) = await front.apply([file], who(request), options)
+        return StackDeployResult(change, stack.warnings)
 
     @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack")
     async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
         """Preview a deploy without changing anything."""
-        file, warnings = await read(name, body)
-        (planned,) = await front.plan([file], ApplyOptions(Kind.STACK, body.adopt))
-        return StackPlanResult(planned, warnings)
+        file, stack = await read(name, body)
+        with _located_errors(stack):
+            (planned,) = await front.plan([file], ApplyOptions(Kind.STACK, body.adopt))
+        return StackPlanResult(planned, stack.warnings)
 
     @router.post("/{name}/rollback/plan", response_model=answer(PlanView), operation_id="plan_stack_rollback")
     async def plan_rollback(name: str, body: RollbackBody) -> PlanView:
@@ -197,7 +203,7 @@ PARENTS_MAX = 32
 """The stand-in is nested this deep, so that `../data` stays inside it."""
 
 
-def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]]:
+def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
     from skep.specs.compose.host import Host  # noqa: PLC0415 - slow to import
     from skep.specs.compose.reader import read_stack  # noqa: PLC0415
 
@@ -220,7 +226,16 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, tuple[Fault, ...]
     )
     if NO_DIRECTORY in text:
         raise InvalidError([Fault("is required, because a bind mount has a relative path", "directory")])
-    return prepared(SourceFile(paths[0], text)), stack.warnings
+    return prepared(SourceFile(paths[0], text)), stack
+
+
+@contextmanager
+def _located_errors(stack: "Stack") -> Iterator[None]:
+    """Add their positions in the stack files to admission errors."""
+    try:
+        yield
+    except InvalidError as error:
+        raise InvalidError([stack.locate(fault) for fault in error.faults]) from error
 
 
 def _content(file: StackFileBody) -> bytes:

@@ -101,7 +101,8 @@ def total(found: Sequence[Change]) -> str:
     effects: dict[tuple[str, str, bool], int] = {}
     order = ("create", "replace", "remove", "move", "resolve")
     for one in found:
-        changes[one["change"]] = changes.get(one["change"], 0) + 1
+        word = _change_word(one)
+        changes[word] = changes.get(word, 0) + 1
         for effect in one.get("effects", ()) if one["change"] != "unchanged" else ():
             if effect["effect"] != "keep":
                 kind = (effect["effect"], effect["what"], effect["disks"])
@@ -158,7 +159,14 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     """Send an apply, plan or check request. A stack needs more room and time than other specs."""
     if not any(file["text"].startswith(STACK_START) for file in body["files"]):
         return client.post(path, body)
-    return client.post(f"{path}?large=true", body, STACK_TIMEOUT_S)
+    try:
+        return client.post(f"{path}?large=true", body, STACK_TIMEOUT_S)
+    except Refusal as refusal:
+        if not refusal.faults:
+            raise
+        from skep.cli.stack_deploy import with_lines  # noqa: PLC0415 - only stacks need it
+
+        raise with_lines(refusal, body["files"]) from refusal
 
 
 def read_files(names: Sequence[str]) -> list[dict[str, str]]:
@@ -450,15 +458,23 @@ def _spec(
 
 def change_table(found: Iterable[Mapping[str, Any]]) -> Table:
     """A line for each spec, with its change and generation."""
-    rows = tuple((one["key"], one["change"], str(one["generation"])) for one in found)
+    rows = tuple((one["key"], _change_word(one), str(one["generation"])) for one in found)
     return Table(("KEY", "CHANGE", "GENERATION"), rows)
 
 
-def plan_table(found: Iterable[Mapping[str, Any]]) -> Table:
+def plan_table(found: Sequence[Mapping[str, Any]]) -> Table:
     """A line for each action, then for each note; a key without either has one line of its own."""
     rows: list[tuple[str, ...]] = []
     for plan in found:
         acts = [(one["kind"], one["reason"], one["text"]) for one in plan["actions"]]
         notes = [("note", "", note) for note in plan["notes"]]
-        rows += [(plan["key"], plan["change"], *act) for act in (acts + notes) or [("", "", "")]]
+        rows += [(plan["key"], _change_word(plan), *act) for act in (acts + notes) or [("", "", "")]]
+    if all(plan.get("stack") for plan in found) and not any(row[2] for row in rows):
+        return Table(("KEY", "CHANGE"), tuple(row[:2] for row in rows))
     return Table(("KEY", "CHANGE", "ACTION", "REASON", "DETAIL"), tuple(rows))
+
+
+def _change_word(one: Change) -> str:
+    """A new stack that takes over running services is shown as adopted."""
+    is_adopted = one["change"] == "created" and one.get("stack") and one["stack"]["totals"]["adopted"]
+    return "adopted" if is_adopted else str(one["change"])

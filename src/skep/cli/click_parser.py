@@ -42,6 +42,8 @@ COMMAND_HINTS = {
     "stack config": "Run `skep stack render`. Its output includes the values of secrets.",
     "workload exec": "To run a command in a replica, run `skep exec NAME`.",
     "workload ps": _REPLICAS,
+    "workload delete": "To delete a workload, run `skep workload rm NAME`.",
+    "stack delete": "To delete a stack, run `skep stack rm NAME`.",
     "compose": "To deploy a Compose file, run `skep stack deploy -c FILE NAME`.",
     "deploy": "Run `skep stack deploy -c FILE NAME`, or `skep apply -f FILE`.",
     "stack exec": "To run a command in a service, run `skep exec STACK_SERVICE`.",

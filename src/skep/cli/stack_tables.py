@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from skep.blocking_http import read_json
+from skep.blocking_http import read_json, write_json
 from skep.cli import tables
 from skep.cli.output import INDENT, Table, localised, moment, plain
 from skep.cli.tables import service_state
@@ -85,18 +85,39 @@ DEFAULT_PARTS = frozenset({"UID=0", "GID=0", "Mode=0444"})
 
 
 def field_lines(field: View) -> list[str]:
-    """Describe a changed field. For a list of objects, such as mounts, show only the removed and added entries."""
+    """Describe a changed field. For a list, show only the items that differ."""
     name, change = field["field"], field["change"]
     old, new = _value(name, field["old"]), _value(name, field["new"])
     if field["secret"] or not (old or new):
         return [f"{name} {change}"]
     before, after = _entries(old), _entries(new)
-    if before is not None and after is not None and set(before) != set(after):
-        removed = [f"{name} removed: {entry}" for entry in before if entry not in after]
-        return removed + [f"{name} added: {entry}" for entry in after if entry not in before]
+    if before is not None and after is not None and before != after:
+        return list(_item_lines(name, before, after))
     return [
         f"{name}: {old or '(none)'} -> {new or '(none)'}" if change == "changed" else f"{name} {change}: {new or old}"
     ]
+
+
+def _item_lines(name: str, before: Sequence[str], after: Sequence[str]) -> Iterator[str]:
+    """A line for each replaced, removed or added item. An item that moves is removed and added."""
+    from difflib import SequenceMatcher  # noqa: PLC0415 - slow to import
+
+    for tag, old_start, old_end, new_start, new_end in SequenceMatcher(None, before, after).get_opcodes():
+        removed, added = before[old_start:old_end], after[new_start:new_end]
+        if len(removed) != len(added):
+            yield from (f"{name} removed: {item}" for item in removed)
+            yield from (f"{name} added: {item}" for item in added)
+        elif tag != "equal":
+            yield from (f"{name}: {_replacement(name, *pair)}" for pair in zip(removed, added, strict=True))
+
+
+def _replacement(name: str, old: str, new: str) -> str:
+    """`OLD -> NEW`. For a rotated config or secret, show only the names of the versions."""
+    prefix = f"{name.removesuffix('s')}Name="
+    differing = set(old.split()) ^ set(new.split())
+    if len(differing) == 2 and all(part.startswith(prefix) for part in differing):
+        return " -> ".join(part.removeprefix(prefix) for part in f"{old} {new}".split() if part in differing)
+    return f"{old} -> {new}"
 
 
 def _value(name: str, text: str) -> str:
@@ -110,11 +131,13 @@ def _value(name: str, text: str) -> str:
 
 
 def _entries(text: str) -> list[str] | None:
-    """Each object of a JSON list as `NAME=VALUE` pairs, or None for any other text."""
+    """The items of a JSON list, with objects as `NAME=VALUE` pairs. None for any other text."""
     try:
-        items = read_json(text.encode()) if text.startswith("[{") else None if text else []
+        items = read_json(text.encode()) if text.startswith(("[{", '["')) else None if text else []
     except ValueError:
         return None
+    if items and all(isinstance(item, str) for item in items):
+        return [write_json(item) for item in items]
     if items is None or not all(isinstance(item, dict) for item in items):
         return None
     return [" ".join(part for part in _pairs(item) if part not in DEFAULT_PARTS) for item in items]

@@ -167,13 +167,19 @@ def rm(
     changes, errors = [], []
     for path in dict.fromkeys(path_of("stack", name) for name in names):
         try:
-            changes += client.delete(with_query(path, why, condition))
+            summary = {} if form in {"json", "yaml"} else {"changed": _removal_lines(client.get(path))}
+            changes += [{**one, **summary} for one in client.delete(with_query(path, why, condition))]
         except Refusal as refusal:
             errors.append(str(refusal))
     if changes:
         report_changes(client, changes, wait, timeout_s, form)
     if errors:
         raise Failure("\n".join(errors))
+
+
+def _removal_lines(stack: View) -> list[str]:
+    services = [f"removes service {one['id']}" for one in stack["members"] if one["life"] != "unmanaged"]
+    return [*services, "removes the stack's networks, configs and secrets, and keeps its volumes"]
 
 
 def check_detach(detach: bool, wait: bool) -> None:

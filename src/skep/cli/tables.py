@@ -180,7 +180,10 @@ def objects(status: View) -> list[View]:
 
 
 def _detail(view: View) -> str:
-    """The detail of the state, and a group's nodes that take no replicas."""
+    """The detail of the state, and a group's nodes that take no replicas, or a stack's orphaned services."""
+    if view["kind"] == "stack" and (orphans := [one["slot"] for one in view["members"] if one["life"] == "orphaned"]):
+        hint = f"orphaned: {', '.join(orphans)} (deploy with --prune to remove)"
+        return "; ".join(filter(None, (state_of(view).detail, hint)))
     nodes = [f"{one['node']} is {word}" for one in view["members"] if (word := _unavailable(one))]
     return "; ".join(filter(None, (state_of(view).detail, ", ".join(nodes) if view["kind"] == "group" else "")))
 

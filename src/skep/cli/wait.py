@@ -230,24 +230,39 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
                 raise _with_output(client, views, {line: _failure(line) for line in lines if line.failed})
             if time.monotonic() >= deadline_s:
                 late = f"not done after {age(timeout_s)}"
-                messages = {line: f"{line.key} {late}: {line.text}" for line in lines if not line.done}
+                messages = {
+                    line: f"{line.key} {late}: {line.text}{_timeout_hint(line)}" for line in lines if not line.done
+                }
                 raise _with_output(client, views, messages)
             time.sleep(POLL_S)
 
 
+def _timeout_hint(line: Line) -> str:
+    kind, _, name = line.key.partition("/")
+    if kind != "stack" or line.word in {"Ready", "Removing", "RollingBack"}:
+        return ""
+    return f"\nskep keeps trying. Run `skep wait {line.key}` to wait again, or `skep stack rollback {name}` to go back."
+
+
+def _service_line(service: View) -> Line:
+    """A running service is Checking until skep knows whether the deploy changes it."""
+    life, running, wanted = service["life"], service["running"], service["wanted"]
+    is_checking = life in {"waiting", "deploying"} and running == wanted and not service["detail"]
+    return Line(
+        plain(service["id"]),
+        f"{running} left" if life == "removing" else f"{running}/{wanted}",
+        "Checking" if is_checking else service_state(life),
+        localised(plain(service["detail"])),
+    )
+
+
 def _with_services(line: Line, view: View | None) -> list[Line]:
     """Put a line for each service of a stack before the stack's own line."""
-    if view is None or view["kind"] != "stack" or view["observedGeneration"] < view["generation"]:
+    if view is None or view["kind"] != "stack":
         return [line]
-    services = [
-        Line(
-            plain(one["id"]),
-            f"{one['running']}/{one['wanted']}",
-            service_state(one["life"]),
-            localised(plain(one["detail"])),
-        )
-        for one in view["members"]
-    ]
+    if view["observedGeneration"] < view["generation"]:
+        return [replace(line, ready="-", detail="") if line.detail.endswith("not reconciled yet") else line]
+    services = [_service_line(one) for one in view["members"]]
     is_repeated = line.word == "Progressing" or (line.word == "Removing" and (services or line.detail == line.word))
     return [*services, replace(line, detail="") if is_repeated else line]
 

@@ -41,7 +41,8 @@ RESOLVED_AGAIN = "image resolved again"
 
 _INSTEAD = {
     "apply": "Change the stack file, and run `skep stack deploy -c FILE {stack}`",
-    "delete": "Remove it from the stack file and deploy with --prune, or run `skep stack rm {stack}`",
+    "delete": "Deploy a file without it, with `skep stack deploy -c FILE {stack} --prune`, or run "
+    "`skep stack rm {stack}`",
     "roll back": "Run `skep stack rollback {stack}`",
     "free": "Run `skep stack free {stack}`",
 }

@@ -99,6 +99,8 @@ class SpecCatalog:
         keys = [document.key for document in await self.list()]
         hint = next((f"; did you mean the {one.kind} {one.name}?" for one in keys if one.name == key.name), "")
         hint = hint or did_you_mean(key.name, (one.name for one in keys if one.kind is key.kind))
+        if key.kind is Kind.STACK and not hint:
+            hint = f"; if Docker deployed it, take it over with `skep stack deploy -c FILE {key.name} --adopt`"
         return NotFoundError(f"there is no {key.kind} {key.name}{hint}")
 
     async def sound(self, key: Key) -> SpecDocument:

@@ -1,6 +1,7 @@
 """Evaluates placement constraints, in the same way for Swarm nodes and plain Engines."""
 
 import re
+from collections.abc import Iterable
 
 from skep.model.engine import Node, architecture
 from skep.model.spec import WorkloadSpec
@@ -53,3 +54,13 @@ def holds(constraint: str, node: Node) -> bool:
     if lower.startswith(ENGINE_LABEL):
         return is_met(constraint, node.engine_labels.get(key[len(ENGINE_LABEL) :]))
     return bool(facts.get(lower)) and is_met(constraint, facts[lower])
+
+
+def explain_unmet(constraints: Iterable[str], nodes: Iterable[Node]) -> str:
+    """Name the constraints that exclude all available nodes, if any do. Only the Swarm can evaluate `node.ip`."""
+    checked = [one for one in constraints if constraint_parts(one)[0].lower() != "node.ip"]
+    available = list(filter(is_open, nodes))
+    if not checked or any(all(holds(one, node) for one in checked) for node in available):
+        return ""
+    unmet = [one for one in checked if not any(holds(one, node) for node in available)]
+    return f"no available node meets {' or '.join(unmet) or ' and '.join(checked)}"

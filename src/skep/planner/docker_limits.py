@@ -121,10 +121,12 @@ def _on_swarm(spec: WorkloadSpec) -> Iterator[Fault]:
 
 def _constraints(constraints: Iterable[str]) -> Iterator[Fault]:
     for index, constraint in enumerate(constraints):
-        _, _, value = constraint_parts(constraint)
-        if not _VALUE.fullmatch(value):
+        key, _, value = constraint_parts(constraint)
+        if key == constraint or not value:
+            yield Fault(f"{constraint!r} must have the form KEY == VALUE or KEY != VALUE", f"Constraints[{index}]")
+        elif not _VALUE.fullmatch(value):
             yield Fault(
-                f"a Swarm does not accept the value {value or '(empty)'}: use only letters, digits, spaces and "
+                f"a Swarm does not accept the value {value}: use only letters, digits, spaces and "
                 ": - _ . / * ( ) ? + |, without quotes",
                 f"Constraints[{index}]",
             )

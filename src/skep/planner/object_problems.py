@@ -119,7 +119,7 @@ RULES = {
     "ImagePullFailed": Rule(AT_ONCE, "cannot pull image {image}", "Push the image, or fix its name or the login."),
     "CrashLooping": Rule(AT_ONCE, "containers keep exiting", "Read their output, and fix the cause.", _LOGS),
     "Unplaceable": Rule(
-        AT_ONCE, "no node fits {short}", "Add a node, or change Constraints, Resources, Ports or Count."
+        AT_ONCE, "no node fits {short}", "Add a node, or change the constraints, resources, ports or replica count."
     ),
     **_FAILED_ACTIONS,
     "RemediationRestricted": Rule(

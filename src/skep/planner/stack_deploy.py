@@ -173,7 +173,7 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
         is_added_since = 0 < facts.restores < service.created_in
         if facts.removed or facts.prune or is_added_since or (view and view.removed):
             return ServiceStatus(ServiceState.REMOVING, trouble(view) if view and view.removed else "")
-        return ServiceStatus(ServiceState.ORPHANED, "no longer in the stack file")
+        return ServiceStatus(ServiceState.ORPHANED, "no longer in the stack file; deploy with --prune to remove it")
     if service.conflict:
         return ServiceStatus(ServiceState.FAILED, service.conflict)
     if view is None or view.removed or service.generation != facts.generation:

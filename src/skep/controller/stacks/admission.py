@@ -182,8 +182,15 @@ def _swarm_object_faults(survey: Survey) -> Iterator[Fault]:
 
 # --- Services on a Swarm
 
-_REJECTED_BY_SWARM = {"Name": "", "Constraints": ".deploy.placement.constraints"}
+_REJECTED_BY_SWARM = {
+    "Name": "",
+    "Constraints": ".deploy.placement.constraints",
+    "Resources.Limits.Memory": ".deploy.resources.limits.memory",
+}
 """The fields whose limits a manager enforces, and their paths in a stack file. Other limits fail only tasks."""
+
+_RESERVED_MEMORY_MIN = 4 * 1024 * 1024
+_NANO_CPUS_MIN = 1_000_000
 
 
 def _swarm_service_faults(survey: Survey) -> Iterator[Fault]:
@@ -191,9 +198,21 @@ def _swarm_service_faults(survey: Survey) -> Iterator[Fault]:
         for fault in faults_on(ClusterKind.SWARM, workload):
             if (path := _REJECTED_BY_SWARM.get(fault.path.partition("[")[0])) is not None:
                 yield Fault(fault.message, _path(workload) + path)
+        yield from _resource_faults(workload)
         ports = list_at(origin_of(workload).body, "EndpointSpec", "Ports")
         if workload.endpoint_mode == "dnsrr" and any(str(value_at(p, "PublishMode")).lower() != "host" for p in ports):
             yield Fault("with `endpoint_mode: dnsrr`, each port needs `mode: host`", f"{_path(workload)}.ports")
+
+
+def _resource_faults(workload: WorkloadSpec) -> Iterator[Fault]:
+    resources = workload.resources
+    for key, value, minimum, text in (
+        ("limits.cpus", resources.limit_nano_cpus, _NANO_CPUS_MIN, "0.001"),
+        ("reservations.cpus", resources.reserve_nano_cpus, _NANO_CPUS_MIN, "0.001"),
+        ("reservations.memory", resources.reserve_memory_bytes, _RESERVED_MEMORY_MIN, "4MiB"),
+    ):
+        if 0 < value < minimum:
+            yield Fault(f"must be at least {text} on a Swarm", f"{_path(workload)}.deploy.resources.{key}")
 
 
 def _port_faults(survey: Survey) -> Iterator[Fault]:

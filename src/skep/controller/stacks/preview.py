@@ -20,6 +20,7 @@ from skep.model.spec import WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.stack_objects import ObjectRef
 from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
+from skep.planner.constraints import explain_unmet
 from skep.planner.service_spec import UID_LABEL
 from skep.planner.stack_objects import data_change, data_of, leftovers, network_change, owned, references
 from skep.planner.stack_service import (
@@ -74,8 +75,9 @@ class ServicePreview:
 
     async def _on_swarm(self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool) -> ServicePlanView:
         live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
+        warning = _placement_warning(spec, swarm)
         if live is None or (stored and stored.removed):
-            return ServicePlanView(spec.name, "created")
+            return ServicePlanView(spec.name, "created", note=warning)
         own, record = survey.own_workload(spec.name), await self.record(spec.key)
         resolve = resolve and (record.claimed or bool(record.ledger.applied))
         if pin := survey.restored_image(spec.name):
@@ -93,13 +95,14 @@ class ServicePreview:
         dirty = await _dirty_tasks(swarm, live, tasks, compare) + max(0, replicas - len(tasks)) * change.restarts
         is_scaled = spec.mode == "replicated" and not change.recreates
         is_managed = own is not None and (live.labels.get(UID_LABEL) == own.uid or is_job(live.spec))
+        note = _note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
         return ServicePlanView(
             spec.name,
             "adopted" if not is_managed else "configured" if change.fields else "unchanged",
             tuple(map(_redacted, change.fields)),
             replicas,
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
-            note=_note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin)),
+            note="; ".join(filter(None, (note, warning))),
         )
 
     async def _from_workload(self, survey: Survey, spec: WorkloadSpec, resolve: bool) -> ServicePlanView:
@@ -168,6 +171,12 @@ async def _dirty_tasks(
         origin = replace(live, spec=earlier.get(template, live.spec))
         dirty += count * compare(origin, [swarm.nodes[node]] if node in swarm.nodes else []).restarts
     return dirty
+
+
+def _placement_warning(spec: WorkloadSpec, swarm: _Swarm) -> str:
+    is_stopped = spec.mode == "replicated" and not spec.count
+    unmet = "" if is_stopped else explain_unmet(spec.constraints, swarm.nodes.values())
+    return f"warning: {unmet}" if unmet else ""
 
 
 def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_back: bool, is_pinned: bool) -> str:

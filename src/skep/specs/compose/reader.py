@@ -4,7 +4,7 @@ import base64
 import copy
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from skep.model.errors import Fault
@@ -30,6 +30,17 @@ class Stack:
     name: str
     contents: StackContents
     warnings: tuple[Fault, ...]
+    project: Section = field(repr=False, compare=False)
+
+    def locate(self, fault: Fault) -> Fault:
+        """Add the file and line of the fault's path, or else of its closest parent in the files."""
+        section, rest = self.project, f"{fault.path}."
+        while isinstance(section, Section) and (keys := [key for key in section if rest.startswith(f"{key}.")]):
+            key = max(keys, key=len)  # a name may contain dots
+            place = section.at(key)
+            fault = replace(fault, file=place.file, line=place.line)
+            section, rest = section[key], rest.removeprefix(f"{key}.")
+        return fault
 
 
 def read_stack(
@@ -59,7 +70,7 @@ def read_stack(
         objects.data_objects("secrets", namespace, sources),
     )
     report.check()
-    return Stack(namespace.stack, contents, report.warnings())
+    return Stack(namespace.stack, contents, report.warnings(), project)
 
 
 def _stack_name(given: str | None, project: Section, report: Report) -> str:
