@@ -72,6 +72,11 @@ def test_the_servers_disk_is_not_read(api: Running, tmp_path: Path, text: str) -
     assert "can't read file: it is not among the files of the request" in problem["error"]
 
 
+def test_an_admission_error_has_its_line(api: Running) -> None:
+    _, problem = _plan(api, "services:\n  web:\n    image: web\n    deploy: {placement: {constraints: [a = b]}}")
+    assert problem["error"].startswith("stack.yml:4: services.web.deploy.placement.constraints: 'a = b' must have")
+
+
 def test_the_servers_environment_is_not_read(api: Running, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("IMAGE", "web:1")
     assert "name an image" in _plan(api, 'services: {web: {image: "${IMAGE?name an image}"}}')[1]["error"]

@@ -4,9 +4,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from skep.controller.service_status import Trouble, trouble_of
-from skep.model.engine import Task
+from skep.controller.service_status import Trouble, counted, trouble_of
+from skep.model.engine import Service, Task
 from skep.model.plan import NoteKind as N
+from skep.model.spec import WorkloadSpec
 
 NOW_S, WINDOW_S = 10_000.0, 600.0
 NO_IMAGE = "No such image: skep/web:9"
@@ -56,3 +57,16 @@ def test_what_befalls_most_replicas_is_told(
 ) -> None:
     places = {(slot, ""): tasks for slot, tasks in enumerate(replicas, 1)}
     assert trouble_of(places, NOW_S, WINDOW_S) == Trouble(kind, text)
+
+
+@pytest.mark.parametrize(
+    ("error", "added"),
+    [
+        ("no suitable node (scheduling constraints not satisfied on 3 nodes)", "; constraints: node.id==a"),
+        (NOWHERE, ""),
+    ],
+)
+def test_an_unplaced_replica_names_its_constraints(error: str, added: str) -> None:
+    spec = WorkloadSpec(name="web", image="web:1", count=1, constraints=("node.id==a",))
+    service = Service("s1", 1, "web", {}, {}, "", "", 0.0)
+    assert counted(spec, service, [task("pending", error)], ()).trouble == Trouble(N.UNPLACEABLE, error + added)

@@ -368,7 +368,9 @@ def _template_of_release(service: Service, tasks: Sequence[Task]) -> str:
 
 
 def _with_reason(spec: WorkloadSpec, task: Task) -> Task:
-    """Treat exit code 0 as a failure if replicas should always run."""
+    """Treat exit code 0 as a failure if replicas should always run, and name the constraints of an unplaced task."""
+    if spec.constraints and "scheduling constraints not satisfied" in task.error:
+        return replace(task, error=f"{task.error}; constraints: {', '.join(spec.constraints)}")
     is_failure = task.state == "complete" and not spec.restart.may_complete
     return replace(task, state="failed", error=error_of(spec, task)) if is_failure else task
 
