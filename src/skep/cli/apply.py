@@ -164,7 +164,7 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     except Refusal as refusal:
         if not refusal.faults:
             raise
-        from skep.cli.stack_deploy import with_lines  # noqa: PLC0415 - only stacks need it
+        from skep.cli.stack_files import with_lines  # noqa: PLC0415 - only stacks need it
 
         raise with_lines(refusal, body["files"]) from refusal
 

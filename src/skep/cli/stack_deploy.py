@@ -12,15 +12,14 @@ from typing import TYPE_CHECKING, Any, Literal
 from skep.blocking_http import read_json, write_json
 from skep.cli.apply import STACK_START, STDIN, store
 from skep.cli.commands import split_commas
-from skep.cli.output import Failure, Refusal, plain
-from skep.cli.stack_files import DEFAULT_NAMES, is_stack_file, load_stack
+from skep.cli.output import Failure, plain
+from skep.cli.stack_files import DEFAULT_NAMES, StackRequestFile, is_stack_file, load_stack
 from skep.cli.stacks import check_detach
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from skep.cli.client import Client
-    from skep.specs.compose.reader import Stack
 
     File = dict[str, str]
 
@@ -175,22 +174,4 @@ def _request_file(paths: Sequence[str], flags: StackFlags, stdin: bytes | None =
     spec = StackSpec(
         stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
     )
-    return _StackFile(_label(paths), request_text(spec), stack)
-
-
-class _StackFile(dict[str, str]):
-    """A file of a request, with the stack that it was made from."""
-
-    def __init__(self, name: str, text: str, stack: Stack) -> None:
-        super().__init__(name=name, text=text)
-        self.stack = stack
-
-
-def with_lines(refusal: Refusal, files: Sequence[File]) -> Refusal:
-    """Add positions to the server's errors about stacks. The server never sees the stack files themselves."""
-    from skep.model.errors import Fault  # noqa: PLC0415 - slow to import
-
-    stacks = {file["name"]: file.stack for file in files if isinstance(file, _StackFile)}
-    faults = [Fault(one["message"], one["path"], one["file"], one["line"]) for one in refusal.body["faults"]]
-    located = [stacks[one.file].locate(one) if one.file in stacks else one for one in faults]
-    return Refusal(refusal.status, {**refusal.body, "error": "\n".join(plain(str(one)) for one in located)})
+    return StackRequestFile(_label(paths), request_text(spec), stack)

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from skep.cli.commands import split_commas
-from skep.cli.output import Failure, emit, plain
+from skep.cli.output import Failure, Refusal, emit, plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -83,6 +83,24 @@ def load_stack(
     for warning in stack.warnings:
         _warn(str(warning))
     return stack
+
+
+class StackRequestFile(dict[str, str]):
+    """A file of a request, with the stack that it was made from."""
+
+    def __init__(self, name: str, text: str, stack: Stack) -> None:
+        super().__init__(name=name, text=text)
+        self.stack = stack
+
+
+def with_lines(refusal: Refusal, files: Sequence[dict[str, str]]) -> Refusal:
+    """Add positions to the server's errors about stacks. The server never sees the stack files themselves."""
+    from skep.model.errors import Fault  # noqa: PLC0415 - slow to import
+
+    stacks = {file["name"]: file.stack for file in files if isinstance(file, StackRequestFile)}
+    faults = [Fault(one["message"], one["path"], one["file"], one["line"]) for one in refusal.body["faults"]]
+    located = [stacks[one.file].locate(one) if one.file in stacks else one for one in faults]
+    return Refusal(refusal.status, {**refusal.body, "error": "\n".join(plain(str(one)) for one in located)})
 
 
 def is_stack_file(text: str) -> bool:
