@@ -249,3 +249,11 @@ async def test_a_moved_tag_restarts_a_service_unless_it_is_being_adopted(p: Proj
         (1, "the tag points to a new image"),
         (3, "the tag points to a new image"),
     ]
+
+
+@simulated
+async def test_a_plan_shows_a_new_dependency(p: Project) -> None:
+    await p.deploy()
+    p.web["depends_on"] = ["db"]
+    [plan] = await p.core.plan(request(p.spec()))
+    assert [one.field for one in plan.fields] == ["web.DependsOn.db.Condition", "web.DependsOn.db.Required"]

@@ -24,7 +24,7 @@ from skep.store.documents import SpecDocument
 
 _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
 
-_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|Services\.[^.]+\.DependsOn)\b")
+_OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|[^.]+\.DependsOn)\b")
 """The fields of a stack that the plans of its services and objects do not show."""
 
 
