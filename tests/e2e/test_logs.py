@@ -135,9 +135,10 @@ def test_a_plain_engine_that_rotates_its_logs() -> None:
             skep.run("image", "example")
             with applied(skep, spec("flood", counter(30))), follow(skep, "flood") as follower:
                 eventually(follower.last_number, 1)
+                at_start = follower.errors()  # a notice, if the container had not started yet
                 engine.docker("exec", engine.docker("ps", "-q"), "touch", "/go")
                 eventually(follower.last_number, 300_001)
-                assert (follower.jumps(), follower.errors()) == ([], "")
+                assert (follower.jumps(), follower.errors()) == ([], at_start)
             check_failures_and_jobs(skep)
         finally:
             skep.remove()
