@@ -102,10 +102,11 @@ class Host:
         if container.shown.state == "running":
             container.shown = replace(container.shown, health="healthy")
 
-    def boot(self) -> None:
+    def boot(self, *, first: bool = False) -> None:
+        """The `first` boot may come before the event loop, and with it the clock, has started."""
         if self.running:
             return
-        self.running, self.started_s = True, self.kernel.clock.wall_s()
+        self.running, self.started_s = True, 0.0 if first else self.kernel.clock.wall_s()
         self.sick = False
         self.labels = dict(self.written_labels)
         self._contact(restarted=True)

@@ -86,7 +86,7 @@ class World:
         """An engine that is in no Swarm and on no machine of a group, reached by `sim://name`."""
         host = AloneHost(name, f"10.8.0.{len(self.alone) + 1}", self.kernel, behaviours=self.behaviours)
         host.images.update({image: f"sha256:{image}" for image in images})
-        host.boot()
+        host.boot(first=True)
         self.alone[name] = host
         return host
 
