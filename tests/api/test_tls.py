@@ -406,9 +406,9 @@ def test_a_replaced_ca_ends_streams_at_once_and_others_after_their_request(
     eve = server.authority.issue(Subject("eve"))
     stream, idle, busy = (Kept(server, eve) for _ in range(3))
     stream.begin("GET", "/v1/events/stream", None)
-    assert idle.ask("GET", "/status") == 200
     method, path, body = SCALE
     busy.begin(method, path, body[:3], len(body))
+    assert idle.ask("GET", "/status") == 200  # by now, the server has read the other two requests
     replace_ca(server)
     assert stream.answer() == 200
     assert idle.is_over()
