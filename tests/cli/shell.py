@@ -32,7 +32,7 @@ class Shell:
         """In this process: quick, without a terminal or standard input."""
         out, err = io.StringIO(), io.StringIO()
         with redirect_stdout(out), redirect_stderr(err):
-            code = _exit_code([*arguments, "--socket", str(self.socket)])
+            code = exit_code([*arguments, "--socket", str(self.socket)])
         return Result(code, out.getvalue(), err.getvalue())
 
     def process(self, *arguments: str, given: bytes = b"", environ: Mapping[str, str] | None = None) -> Result:
@@ -51,7 +51,7 @@ class Shell:
         return {**os.environ, "SKEP_SOCKET": str(self.socket), "TZ": "UTC", **(more or {})}
 
 
-def _exit_code(arguments: list[str]) -> int:
+def exit_code(arguments: list[str]) -> int:
     try:
         main(arguments)
     except SystemExit as end:

@@ -6,13 +6,13 @@ import pytest
 
 from skep.cli.click_parser import COMMAND_HINTS
 from tests.api.front_double import FrontDouble
-from tests.cli.shell import Shell
+from tests.cli.shell import Shell, exit_code
 
 
 @pytest.mark.parametrize("command", COMMAND_HINTS)
 def test_a_foreign_command_points_to_existing_ones(shell: Shell, command: str) -> None:
     suggested = re.findall(r"`skep ([a-z ]+)", shell.skep(*command.split(), "x").err)
-    assert {shell.skep(*words.split(), "--help").code for words in suggested} == {0}
+    assert {exit_code([*words.split(), "--help"]) for words in suggested} == {0}
 
 
 def test_down_is_never_suggested(shell: Shell) -> None:

@@ -39,7 +39,7 @@ COMMAND_HINTS = {
     "node drain": _DRAIN,
     "node activate": _ACTIVATE,
     "node update": "To change a node's availability, run `skep drain NODE` or `skep activate NODE`.",
-    "stack config": "Run `skep stack render`. Its output includes the values of secrets.",
+    "stack config": "Run `skep stack render -c FILE NAME`. Its output includes the values of secrets.",
     "workload exec": "To run a command in a replica, run `skep exec NAME`.",
     "workload ps": _REPLICAS,
     "workload delete": "To delete a workload, run `skep workload rm NAME`.",

@@ -34,7 +34,7 @@ def render(
 
     Prints the networks, configs, secrets and services as `docker stack deploy` would send them. Needs no server and no
     Docker, so the IDs of configs and secrets are placeholders. NAME defaults to `name` in the file. Warnings go to
-    stderr. Alias: config.
+    stderr.
 
     The output includes the values of secrets, in base64, and of variables. Keep it out of CI logs.
 
