@@ -16,9 +16,10 @@ RUN python3 -m venv --without-pip /opt/skep \
 COPY LICENSE README.md pyproject.toml ./
 COPY src src
 # Remove the build tools. Compile bytecode now, because the directory is read-only at run time.
+# skep highlights no code, so the hundreds of lexers need no bytecode.
 RUN uv pip install --quiet --no-deps --no-build-isolation . \
     && uv pip uninstall --quiet editables hatchling pathspec pluggy trove-classifiers \
-    && python3 -m compileall -q -j 0 /opt/skep/lib
+    && python3 -m compileall -q -j 0 -x /pygments/lexers/ /opt/skep/lib
 
 FROM ${BASE} AS runtime
 # The non-root user that runs skep. It must be able to read the mounted keys.

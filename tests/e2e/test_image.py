@@ -26,7 +26,7 @@ ROOT = Path(__file__).parents[2]
 UID = 4321
 BUILD_WITHIN_S = 600
 SIZE_BYTES_MAX = 180_000_000
-"""On this host's Python: 165 MB are measured, of which what is locked takes the most."""
+"""With this host's Python as the base. The locked dependencies take most of it."""
 MANAGER = "skep/swarm-cluster-state-manager"
 LOCKED = ("--read-only", "--cap-drop", "ALL", "--security-opt", "no-new-privileges")
 
