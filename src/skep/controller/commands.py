@@ -346,7 +346,7 @@ class Commands:
         """Store the template of revision `to` as a new generation, keeping the current count (W48).
 
         The default is the latest different template that was `complete` and was not rolled back automatically. The
-        result passes the same checks as an apply. A stack returns to the counts and images of that revision.
+        result passes the same checks as an apply. A stack skips them, and also restores its counts and images.
         """
 
         async def rolled_back(document: SpecDocument) -> _Update:

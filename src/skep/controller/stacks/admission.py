@@ -14,13 +14,11 @@ from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ObjectRef
 from skep.planner import engine_stacks
+from skep.planner.container_spec import BUILTIN_NETWORKS
 from skep.planner.docker_limits import faults_on
 from skep.planner.service_spec import CONTROLLER_LABEL
 from skep.planner.stack_objects import NAME_MAX, data_of, declared, foreign_network, references
 from skep.planner.stack_service import mode_of, origin_of
-
-PREDEFINED_NETWORKS = frozenset({"host", "bridge", "none", "default"})
-"""External networks that Docker does not look up."""
 
 LOCAL_DRIVERS = frozenset({"bridge", "host", "null", "macvlan", "ipvlan"})
 
@@ -142,7 +140,7 @@ def _unusable(survey: Survey, ref: ObjectRef) -> str:
     missing = f"does not exist{did_you_mean(name, (one.name for one in alike)) or '.'} Create it with"
     if kind != "network":
         return "" if found or not survey.manager else f"{missing} `docker {kind} create {name} FILE`"
-    if name in PREDEFINED_NETWORKS:
+    if name in BUILTIN_NETWORKS:  # Docker does not look these up
         return ""
     create = f"`docker network create {'--driver overlay ' if survey.manager else ''}{name}`"
     if (found := found or next((one for one in alike if one.id == name), None)) is None:
