@@ -3,12 +3,15 @@
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from ruamel.yaml import YAML, events
 from ruamel.yaml.error import MarkedYAMLError, YAMLError
+from ruamel.yaml.parser import Parser
 from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner, ScannerError
+from ruamel.yaml.tokens import ScalarToken
 
 from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, Place, Report
 
@@ -22,6 +25,8 @@ _STANDARD_TAG = "tag:yaml.org,2002:"
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
 _INDENT_OR_TAB = re.compile(r"^([ \t]++)(?![#\n\0])|\t", re.MULTILINE)
 _NO_BREAK_SPACE = re.compile(r"(?:^ *+-?|:)\xa0", re.MULTILINE)
+_KEY_WORD = re.compile(r"[\w./-]++(?=:[ \n])", re.ASCII)
+_FLOW_WORD = re.compile(r"[\w./-]++(?=:[ \n]|[,\]}])", re.ASCII)
 _INVALID_ESCAPE = re.compile("[\0\ud800-\udfff]")
 
 
@@ -47,7 +52,7 @@ def parse(text: str, file: str, report: Report) -> Node | None:
     """The first document of a file, or None after reporting a syntax error."""
     report.count(YAML_CHARACTERS, len(text), Place(file))
     yaml = _Yaml(typ="safe", pure=True)
-    yaml.Reader, yaml.Scanner = _TabReader, _Scanner
+    yaml.Reader, yaml.Scanner, yaml.Parser = _TabReader, _Scanner, _Parser
     try:
         return _TreeBuilder(yaml.parse(text), file, report).document()
     except MarkedYAMLError as error:
@@ -88,12 +93,37 @@ class _TabReader(Reader):
         return self._view[self.pointer + index]
 
 
+class _Parser(Parser):
+    @cached_property
+    def scanner(self) -> Any:
+        return self.loader.scanner
+
+
 class _Scanner(Scanner):
     """ruamel's scanner, adapted to Docker's YAML and to hostile input."""
 
     @property
     def scanner_processing_version(self) -> tuple[int, int]:
         return (1, 2)
+
+    @cached_property
+    def reader(self) -> Any:
+        return self.loader.reader
+
+    def check_token(self, *choices: Any) -> bool:
+        while (not self.tokens or self.possible_simple_keys) and self.need_more_tokens():
+            self.fetch_more_tokens()
+        return bool(self.tokens) and isinstance(self.tokens[0], choices or object)
+
+    def scan_plain(self) -> Any:
+        # Most scalars are one word before a delimiter, and need no loop over their characters.
+        reader = self.reader
+        word = (_FLOW_WORD if self.flow_context else _KEY_WORD).match(reader.buffer, reader.pointer)
+        if not word:
+            return super().scan_plain()
+        start = reader.get_mark()
+        reader.forward(len(word[0]))
+        return ScalarToken(word[0], True, start, reader.get_mark())
 
     def need_more_tokens(self) -> bool:
         # Only a pending key needs the full check, which takes a third of the parser's time.
