@@ -70,8 +70,15 @@ class EventStream:
 def split_events(parts: Iterable[bytes]) -> Iterator[dict[bytes, bytes]]:
     """The fields of each complete event. The server writes each field on one line."""
     pending = b""
+    fields: dict[bytes, bytes] = {}
     for part in parts:
-        *events, pending = (pending + part).split(b"\n\n")
-        for event in events:
-            fields = (line.partition(b":") for line in event.split(b"\n"))
-            yield {name: value.removeprefix(b" ") for name, _, value in fields}
+        # A snapshot has megabytes, and other threads wait during each copy. Searching by offset needs only one.
+        data, start = pending + part, 0
+        while (end := data.find(b"\n", start)) >= 0:
+            if end == start:
+                yield fields
+                fields = {}
+            elif (colon := data.find(b":", start, end)) >= 0:
+                fields[data[start:colon]] = data[colon + 1 + data.startswith(b" ", colon + 1) : end]
+            start = end + 1
+        pending = data[start:]

@@ -1,6 +1,7 @@
 """Draws services and nodes: as a matrix if the nodes fit side by side, otherwise as a list and tiles."""
 
 from collections import defaultdict
+from functools import lru_cache
 from itertools import groupby
 from operator import itemgetter
 
@@ -16,6 +17,9 @@ NAME_LINES_MAX = 3
 FIGURES_WIDTH = len("0.25/16G 100%")
 """A narrower column shows reservations as percentages."""
 TILE_MIN = len("CPU 0.25/16G 100%")
+
+_RESOURCE_FIELDS = [one.field + part for one in RESOURCES for part in ("", "Reserved", "Used")]
+_resource_values = itemgetter(*_RESOURCE_FIELDS)
 
 
 class Grid:
@@ -66,7 +70,7 @@ class Matrix(Grid):
         super().__init__(search, width)
         self.node_rows: list[Row] = [search.nodes] if search.nodes else []
         count = max(1, len(self._nodes))
-        longest = max((cells(one["name"]) for one in self._nodes), default=0)
+        longest = max(map(self._overview.name_widths.__getitem__, search.nodes), default=0)
         spare = width - self.label_width - 1 - count * (max(longest, FIGURES_WIDTH) + 2)
         if spare >= 12:
             self._image_width = min(spare, 32, 3 + max((len(_image(one)) for one in self._services), default=0))
@@ -124,11 +128,11 @@ class Fleet(Grid):
     def __init__(self, search: Search, width: int) -> None:
         super().__init__(search, width)
         self.tiles_width = max(1, width - self.label_width - 3)
-        longest = max((cells(one["name"]) for one in self._nodes), default=0)
+        longest = max(map(self._overview.name_widths.__getitem__, search.nodes), default=0)
         across = max(1, (self.tiles_width + 2) // (max(TILE_MIN, longest + len(" joining")) + 2))
         self._tile_width = (self.tiles_width + 2) // across - 2
         self._tiles: dict[tuple[str, bool, str], list[Line]] = {}
-        notable = self._notable()
+        notable = self._overview.notable_nodes
         self.node_rows: list[Row] = []
         self._titles: dict[int, Line] = {}
         for title, ids in (
@@ -137,13 +141,6 @@ class Fleet(Grid):
         ):
             self._titles[len(self.node_rows)] = [(BOLD, title), (GREY, f" {len(ids)}   figures: reserved, used")]
             self.node_rows += [ids[start : start + across] for start in range(0, len(ids), across)]
-
-    def _notable(self) -> dict[str, int]:
-        """The rank of each node to watch: not ready or stale, with an unhealthy replica, or with another problem."""
-        ranks = {id: 2 for kind, id in self._overview.attention if kind == "node"}
-        ranks |= {one["node"]: 1 for one in self._overview.unhealthy.values()}
-        stale = {id for id, cluster in self._overview.clusters.items() if cluster["stale"]}
-        return ranks | {one["id"]: 0 for one in self._nodes if one["state"] != "ready" or one["cluster"] in stale}
 
     def draw_service(self, row: int, selected: str) -> list[Line]:
         service = self._services[row]
@@ -154,7 +151,7 @@ class Fleet(Grid):
         """A row of tiles, in which the replicas of the service `highlight` stand out."""
         tiles = []
         for id in self.node_rows[row]:
-            is_host = highlight in map(itemgetter("service"), self._overview.replicas_of(("node", id)))
+            is_host = highlight in self._overview.services_on.get(id, ())
             key = (id, id == selected, highlight if is_host else "")
             if key not in self._tiles:
                 self._tiles[key] = self._tile(*key)
@@ -165,9 +162,7 @@ class Fleet(Grid):
     def _tile(self, id: str, selected: bool, highlight: str) -> list[Line]:
         node, width = self._overview.nodes[id], self._tile_width
         name = [(SELECTED if selected else BOLD, node["name"]), ("", " "), node_status(self._overview, node)]
-        figures = [
-            [(GREY, f"{one.label[:3]} "), *_figures(one, node, width - 4)] for one in RESOURCES if node[one.field]
-        ]
+        figures = _tile_figures(_resource_values(node), width)
         return [*wrap(name, width), *figures, *glyphs(self.search.replicas_of(("node", id)), width, highlight)]
 
 
@@ -176,6 +171,13 @@ def choose_grid(search: Search, width: int) -> Matrix | Fleet:
     if len(search.nodes) <= MATRIX_NODES_MAX and (matrix := Matrix(search, width)).fits:
         return matrix
     return Fleet(search, width)
+
+
+@lru_cache(maxsize=4096)
+def _tile_figures(values: tuple[float | None, ...], width: int) -> list[Line]:
+    """Cached by value, because each key of a search draws all visible tiles again."""
+    node = dict(zip(_RESOURCE_FIELDS, values, strict=True))
+    return [[(GREY, f"{one.label[:3]} "), *_figures(one, node, width - 4)] for one in RESOURCES if node[one.field]]
 
 
 def _figures(resource: Resource, node: Item, width: int) -> Line:

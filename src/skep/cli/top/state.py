@@ -7,14 +7,18 @@ from collections.abc import Callable, Iterable, Mapping
 from copy import copy
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
+from itertools import chain
 from operator import itemgetter
-from typing import Any
+from sys import intern
+from typing import Any, TypeVar
 
-from skep.cli.output import plain
+from skep.cli.output import cells, plain
 
+T = TypeVar("T")
 Item = dict[str, Any]
 """An object from the API. model/overview.py describes the fields."""
 Items = dict[str, Item]
+Checkpoint = Callable[[Item], Item]
 Subject = tuple[str, str]
 """The kind and ID of an item, such as ("workload", "web")."""
 
@@ -53,13 +57,17 @@ class Overview:
         self.replicas: Items = {}
         self.by_service: dict[str, Items] = {}
         self.by_node: dict[str, Items] = {}
+        self.nodes_of: dict[str, frozenset[str]] = {}
+        self.services_on: dict[str, frozenset[str]] = {}
         self.unhealthy: Items = {}
+        self.name_widths: dict[str, int] = {}
+        self.notable_nodes: dict[str, int] = {}
         self.service_texts: dict[str, str] = {}
         self.node_texts: dict[str, str] = {}
         self.attention: dict[Subject, str] = {}
         """Who acts next on the most urgent problem of each subject."""
 
-    def updated(self, message: Item, checkpoint: Callable[[Item], Item] = lambda item: item) -> Overview:
+    def updated(self, message: Item, checkpoint: Checkpoint = lambda item: item) -> Overview:
         """The version after a snapshot or a change. Each item passes `checkpoint`, where a thread can pause."""
         for name in (*_ORDERS, "replicas", "problems"):
             for item in message[name]:
@@ -69,22 +77,35 @@ class Overview:
         for name, order in _ORDERS.items():
             if message[name] or removed.get(name):
                 items = _merged(getattr(new, name), message[name], removed.get(name, ()))
-                setattr(new, name, {one["id"]: one for one in sorted(items.values(), key=order)})
+                setattr(new, name, {one["id"]: one for one in sorted(map(checkpoint, items.values()), key=order)})
         if new.services is not self.services:
             new.service_texts = _search_texts(new.services, "id", "image", "previousImage", "cluster")
         if new.nodes is not self.nodes:
             new.node_texts = _search_texts(new.nodes, "name", "group", "address", "cluster")
-        new._update_replicas(message["replicas"], removed.get("replicas", ()))
+            new.name_widths = {id: cells(one["name"]) for id, one in new.nodes.items()}
+        new._update_replicas(message["replicas"], removed.get("replicas", ()), checkpoint)
         new._update_problems(message["problems"], removed.get("problems", ()), message["atSeconds"])
+        new.notable_nodes = new._rank_nodes()
         return new
 
-    def _update_replicas(self, changed: list[Item], removed: Iterable[str]) -> None:
-        outdated = [self.replicas[id] for id in (*removed, *(one["id"] for one in changed)) if id in self.replicas]
-        self.by_service = _reindexed(self.by_service, "service", outdated, changed)
-        self.by_node = _reindexed(self.by_node, "node", outdated, changed)
-        unhealthy = (one for one in changed if one["state"] not in HEALTHY)
+    def _rank_nodes(self) -> dict[str, int]:
+        """The rank of each node to watch: not ready or stale, with an unhealthy replica, or with another problem."""
+        ranks = {id: 2 for kind, id in self.attention if kind == "node"}
+        ranks |= {one["node"]: 1 for one in self.unhealthy.values()}
+        stale = {id for id, cluster in self.clusters.items() if cluster["stale"]}
+        return ranks | {id: 0 for id, one in self.nodes.items() if one["state"] != "ready" or one["cluster"] in stale}
+
+    def _update_replicas(self, changed: list[Item], removed: Iterable[str], checkpoint: Checkpoint) -> None:
+        ids = chain(removed, (checkpoint(one)["id"] for one in changed))
+        outdated = [self.replicas[id] for id in ids if id in self.replicas]
+        services = _reindexed(self.by_service, "service", outdated, map(checkpoint, changed))
+        nodes = _reindexed(self.by_node, "node", outdated, map(checkpoint, changed))
+        self.by_service, self.by_node = _nonempty(self.by_service | services), _nonempty(self.by_node | nodes)
+        self.nodes_of = _nonempty(self.nodes_of | _linked(services, "node", checkpoint))
+        self.services_on = _nonempty(self.services_on | _linked(nodes, "service", checkpoint))
+        unhealthy = (one for one in map(checkpoint, changed) if one["state"] not in HEALTHY)
         self.unhealthy = _merged(self.unhealthy, unhealthy, (one["id"] for one in outdated))
-        self.replicas = _merged(self.replicas, changed, removed)
+        self.replicas = _merged(self.replicas, map(checkpoint, changed), removed)
 
     def _update_problems(self, changed: list[Item], removed: Iterable[str], now_s: float) -> None:
         resolved = [self.problems[id] | {"resolvedSeconds": now_s} for id in removed if id in self.problems]
@@ -167,14 +188,26 @@ def _merged(items: Items, changed: Iterable[Item], removed: Iterable[str]) -> It
     return items
 
 
-def _reindexed(index: dict[str, Items], by: str, outdated: list[Item], changed: list[Item]) -> dict[str, Items]:
-    """A new index that shares all unchanged entries with the old one."""
-    touched = {key: dict(index.get(key, {})) for key in {one[by] for one in outdated + changed}}
+def _reindexed(index: dict[str, Items], by: str, outdated: list[Item], changed: Iterable[Item]) -> dict[str, Items]:
+    """New versions of the index's entries that change."""
+    touched = {key: index[key].copy() for key in {one[by] for one in outdated}}
     for one in outdated:
         touched[one[by]].pop(one["id"], None)
     for one in changed:
-        touched[one[by]][one["id"]] = one
-    return {key: replicas for key, replicas in (index | touched).items() if replicas}
+        if (key := one[by]) not in touched:
+            touched[key] = dict(index.get(key, {}))
+        touched[key][one["id"]] = one
+    return touched
+
+
+def _linked(index: dict[str, Items], link: str, checkpoint: Checkpoint) -> dict[str, frozenset[str]]:
+    """For each entry, the nodes or services of its replicas."""
+    linked = itemgetter(link)
+    return {key: frozenset(map(intern, map(linked, checkpoint(items).values()))) for key, items in index.items()}
+
+
+def _nonempty(index: dict[str, T]) -> dict[str, T]:
+    return {key: entry for key, entry in index.items() if entry}
 
 
 @dataclass(frozen=True)
@@ -203,8 +236,8 @@ class Search:
         self._services = self._missing_words(overview.service_texts)
         self._nodes = self._missing_words(overview.node_texts)
         self._match_ids()
-        self.services = _matches(self._services, overview.by_service, "node", self._nodes)
-        self.nodes = _matches(self._nodes, overview.by_node, "service", self._services)
+        self.services = _matches(self._services, overview.nodes_of, self._nodes)
+        self.nodes = _matches(self._nodes, overview.services_on, self._services)
 
     def _missing_words(self, texts: dict[str, str]) -> dict[str, int]:
         """For each ID, a mask with one bit for each word that its text lacks."""
@@ -246,12 +279,7 @@ def _search_texts(items: Items, *fields: str) -> dict[str, str]:
     return {id: " ".join(texts(item)).casefold() for id, item in items.items()}
 
 
-def _matches(missing: dict[str, int], replicas: dict[str, Items], link: str, others: dict[str, int]) -> list[str]:
+def _matches(missing: dict[str, int], links: dict[str, frozenset[str]], others: dict[str, int]) -> list[str]:
     """The items that lack no word, or have a replica that links them to another item with the missing words."""
     targets = {mask: {id for id, other in others.items() if not mask & other} for mask in set(missing.values()) - {0}}
-    linked = itemgetter(link)
-    return [
-        id
-        for id, mask in missing.items()
-        if not mask or (targets[mask] and not targets[mask].isdisjoint(map(linked, replicas.get(id, {}).values())))
-    ]
+    return [id for id, mask in missing.items() if not mask or not targets[mask].isdisjoint(links.get(id, ()))]

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, lru_cache
 from itertools import groupby
 from operator import itemgetter
 
@@ -40,8 +40,12 @@ def glyph(state: str, inverted: bool = False) -> Span:
 
 def glyphs(replicas: Sequence[Item], width: int, highlight: str = "") -> list[Line]:
     """One glyph for each replica. Replicas of the service `highlight` are inverted."""
-    width = max(1, width)
     spans = [glyph(one["state"], one["service"] == highlight) for one in sorted(replicas, key=itemgetter("id"))]
+    return _arrange(tuple(spans), max(1, width))
+
+
+@lru_cache(maxsize=512)
+def _arrange(spans: tuple[Span, ...], width: int) -> list[Line]:
     if len(spans) > width * GLYPH_LINES_MAX:
         return flow(([(style, f"{shape}×{count}")] for (style, shape), count in Counter(spans).items()), width, " ")
     across = (width + 1) // 2

@@ -104,10 +104,14 @@ def hang(label: Line, text: Line, width: int) -> list[Line]:
 def beside(columns: Sequence[tuple[Sequence[Line], int]], gap: int = 1) -> list[Line]:
     """Place blocks of lines side by side, each with its width."""
     space = ("", " " * gap)
-    return [
-        [span for line, (_, width) in zip(row, columns, strict=True) for span in (space, *fit(line or [], width))][1:]
-        for row in zip_longest(*(lines for lines, _ in columns))
-    ]
+    rows = []
+    for row in zip_longest(*(lines for lines, _ in columns)):
+        spans: Line = []
+        for line, (_, width) in zip(row, columns, strict=True):
+            spans += fit(line or [], width)
+            spans.append(space)
+        rows.append(spans[:-1])
+    return rows
 
 
 def elapsed(seconds: float) -> str:
