@@ -88,6 +88,18 @@ link_binaries() {
   has vagrant || say "infrakit-instance-vagrant needs Vagrant. Install it with: apt-get install vagrant"
 }
 
+# --- Node.js ----------------------------------------------------------------------------------------------------
+
+# install_web_tools: installs the locked tools that check the web page, unless they are up to date.
+install_web_tools() {
+  local stamp
+  stamp=$(sha256sum package.json package-lock.json)
+  if [[ -f node_modules/.stamp && $(<node_modules/.stamp) == "$stamp" ]]; then return; fi
+  say "Installing package-lock.json into node_modules"
+  npm ci --include=dev --loglevel=error >/dev/null || die "package-lock.json could not be installed; npm's reason is above."
+  printf '%s' "$stamp" >node_modules/.stamp
+}
+
 # --- Debian packages --------------------------------------------------------------------------------------------
 
 apt_updated=
@@ -132,6 +144,8 @@ missing_test_packages() {
   has mmdebstrap || echo mmdebstrap
   has vagrant || echo vagrant
   has shellcheck || echo shellcheck
+  has chromium || printf '%s\n' chromium fonts-inter fonts-dejavu-core
+  has npm || echo npm
 }
 
 # need_sshd: installs sshd without starting its service. The tests start their own.
