@@ -6,6 +6,7 @@ services move first, at their own update pace (semantics.md N12, N14, N15).
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
@@ -208,20 +209,23 @@ class Moves:
                 await self._change(service, lambda spec: returned(spec, [node.id]))
 
     async def _change(self, service: Service, change: Callable[[JsonObject], JsonObject]) -> None:
-        for _ in range(UPDATE_ATTEMPTS):
+        async def attempt() -> None:
             manager = await self._manager()
             now = next((s for s in await manager.services({"id": [service.id]}) if s.id == service.id), None)
-            if now is None or change(now.spec) == now.spec:
-                return
-            try:
-                await manager.update_service(now.id, now.version, change(now.spec))
-            except NotFoundError:
-                return
-            except ConflictError:
-                await self._clock.sleep(self._random.uniform(0.05, 0.5))
-            else:
-                return
-        raise UnavailableError(f"could not update service {service.name}: {UPDATE_ATTEMPTS} version conflicts in a row")
+            if now is not None and change(now.spec) != now.spec:
+                with suppress(NotFoundError):
+                    await manager.update_service(now.id, now.version, change(now.spec))
+
+        await _retry_on_conflict(attempt, f"service {service.name}", self._clock, self._random)
+
+
+async def _retry_on_conflict(update: Callable[[], Awaitable[None]], subject: str, clock: Clock, random: Random) -> None:
+    for _ in range(UPDATE_ATTEMPTS):
+        with suppress(ConflictError):
+            await update()
+            return
+        await clock.sleep(random.uniform(0.05, 0.5))
+    raise UnavailableError(f"could not update {subject}: {UPDATE_ATTEMPTS} version conflicts in a row")
 
 
 # --- Draining a node
@@ -264,21 +268,17 @@ class NodeDrain:
         labels: Callable[[Node], Mapping[str, str]] | None = None,
     ) -> None:
         """Update the node, unless it already satisfies `is_current`. `labels` computes its new labels."""
-        for _ in range(UPDATE_ATTEMPTS):
+
+        async def attempt() -> None:
             now = await self.read(node)
             if now is None or is_current(now):
                 return
-            try:
+            with suppress(NotFoundError):
                 await (await self.manager()).update_node(
                     now.id, now.version, availability=availability, role=role, labels=labels(now) if labels else None
                 )
-            except NotFoundError:
-                return
-            except ConflictError:
-                await self._clock.sleep(self._random.uniform(0.05, 0.5))
-            else:
-                return
-        raise UnavailableError(f"could not update node {node.hostname}: {UPDATE_ATTEMPTS} version conflicts in a row")
+
+        await _retry_on_conflict(attempt, f"node {node.hostname}", self._clock, self._random)
 
     async def run(self, node: Node, wait_s: float, advance: Advance) -> None:
         """Drain the node. If its tasks do not stop in time, make it active again (semantics.md N12, N13)."""
