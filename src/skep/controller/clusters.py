@@ -96,6 +96,11 @@ class ClusterRegistry:
         """Return the static clusters and those with a document. Freeing a manager group keeps the document."""
         return frozenset(self._static.names()) | self._standing
 
+    def is_deleted(self, name: str, places: Sequence["Place"]) -> bool:
+        """Whether the cluster's managers are deleted or being deleted. Freed managers do not count."""
+        managers = [place for place in places if place.cluster == name and place.role is Role.MANAGER]
+        return all(place.removed for place in managers) if managers else name not in self.standing()
+
     async def names(self) -> tuple[str, ...]:
         """Return all cluster names, static ones first."""
         others = self._standing | set(await self._formers())

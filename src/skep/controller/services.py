@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 
 from skep.controller import service_canary, service_status, service_undo
 from skep.controller.backend import Resolved
-from skep.controller.clusters import ClusterRegistry, Place, Topology, unplaced
+from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.group_readiness import Readiness, is_newer
 from skep.controller.image_digests import is_awaited, is_due, pin_on_swarm, settled_image
 from skep.controller.ownership import Owner, OwnerProbes, taken_over
@@ -35,7 +35,7 @@ from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
 from skep.model.spec import Key, WorkloadSpec
-from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record, Role
+from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record
 from skep.planner import service_adoption, service_spec
 from skep.planner.docker_limits import newer_fields, swarm_refusal, version_refusal
 from skep.planner.members import lasting_s
@@ -264,7 +264,7 @@ class ServiceBackend:
             engine,
             rendered={},
             adopt=document.adopt,
-            gone=engine is None and not static and self._is_gone(cluster, self._topology.places(world)),
+            gone=engine is None and not static and self._clusters.is_deleted(cluster, self._topology.places(world)),
             formed=formed or static,
             is_asked_anew=document.generation > record.observed_generation,
             accepted_s=document.history[0].when_s if document.history else 0.0,
@@ -371,11 +371,6 @@ class ServiceBackend:
             return await self._clusters.manager(state.name), "", True
         except NotReadyError as error:
             return None, str(error), bool(state.id)
-
-    def _is_gone(self, cluster: str, places: Sequence[Place]) -> bool:
-        """Whether the cluster's managers are deleted or being deleted. Freed managers do not count."""
-        managers = [p for p in places if p.cluster == cluster and p.role is Role.MANAGER]
-        return all(p.removed for p in managers) and (bool(managers) or cluster not in self._clusters.standing())
 
     async def _awaited_nodes(
         self,

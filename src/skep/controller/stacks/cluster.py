@@ -14,7 +14,7 @@ from skep.model.errors import ConflictError, NotFoundError, NotReadyError, Unava
 from skep.model.spec import Key, Kind
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ClusterObject
-from skep.model.state import Record, Role
+from skep.model.state import Record
 from skep.planner.messages import DEPLOYED_ELSEWHERE
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stack_deploy import ClusterFacts
@@ -102,7 +102,8 @@ class StackClusters:
 
         They stay if services that skep must not remove still belong to the stack.
         """
-        if await self._is_gone(cluster, record):
+        places = self._topology.places(await self._catalog.list(Kind.GROUP))
+        if not record.made_static and self._clusters.is_deleted(cluster, places):
             return ""
         key = document.key
         try:
@@ -112,14 +113,6 @@ class StackClusters:
         except (NotReadyError, UnavailableError) as error:
             remaining = (str(error),) if record.made_in else ()
         return f"{'; '.join(remaining)}. To stop waiting, run `skep stack free {key.name}`" if remaining else ""
-
-    async def _is_gone(self, cluster: str, record: Record) -> bool:
-        """Whether the cluster is deleted or being deleted. One that was removed from the settings may still exist."""
-        places = self._topology.places(await self._catalog.list(Kind.GROUP))
-        managers = [place for place in places if place.cluster == cluster and place.role is Role.MANAGER]
-        if managers:
-            return all(place.removed for place in managers)
-        return cluster not in self._clusters.standing() and not record.made_static
 
 
 # --- skep down
