@@ -168,6 +168,40 @@ def test_a_stack_is_changed_rolled_back_and_pruned(swarm: World, tmp_path: Path)
 
 
 @pytest.mark.slow
+def test_a_failed_deploy_returns_to_the_release_that_docker_deployed(swarm: World, tmp_path: Path) -> None:
+    stack = shop(swarm, tmp_path, "back")
+    stack.deploy()
+    (tmp_path / "page").write_text("docker")
+    stack.objects["configs"]["page"]["name"] = "back_page2"
+    stack.deploy_with_docker()
+    eventually(lambda: swarm.services()["back_web"].get("UpdateStatus", {}).get("State"), "completed")
+    template, running = stack.spec("web")["TaskTemplate"], stack.tasks("running")
+
+    stack.services["web"]["image"] = "localhost:9/missing:1"
+    assert "was rolled back" in stack.deploy("--rollback-on-failure", code=1)
+    assert stack.exec("web", "cat", "/page") == "docker"
+    assert stack.spec("web")["TaskTemplate"] == template
+    assert len(stack.tasks("running") & running) == 3
+    stack.remove()
+    assert object_names(stack) == set()
+
+
+@pytest.mark.slow
+def test_docker_can_remove_an_orphan_but_not_the_stack(swarm: World, tmp_path: Path) -> None:
+    stack, skep = Stack(swarm, tmp_path, "kept", {"web": service(), "old": service()}, HOST_NETWORK), swarm.skep
+    stack.deploy()
+    del stack.services["old"]
+    stack.deploy()
+    stack.docker("stack", "rm", "kept")
+    eventually(lambda: "skep stack rm kept" in skep.run("status"), True)
+    eventually(lambda: skep.run("stack", "services", "kept", "-q").split(), ["kept_web"])
+    stack.deploy()
+    assert "kept_old" not in swarm.services()
+    assert "skep stack rm kept" not in skep.run("status")
+    stack.remove()
+
+
+@pytest.mark.slow
 def test_completed_tasks_run_again_only_after_a_change(swarm: World, tmp_path: Path) -> None:
     services = {
         "replicated": service("true", mode="replicated-job", replicas=2),

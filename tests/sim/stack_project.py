@@ -104,12 +104,18 @@ class Project:
     async def deploy_with_docker(self) -> None:
         contents, objects = self.spec().contents, self.swarm.objects
         for body in contents.networks:
-            objects.create("network", body)
+            if body["Name"] not in self.names("network"):
+                objects.create("network", body)
         for kind, data in data_of(contents):
-            objects.create(kind, data.body, data.content)
+            if data.name not in self.names(kind):
+                objects.create(kind, data.body, data.content)
         names = Names(objects.ids("secret"), objects.ids("config"), objects.ids("network"))
         for service in contents.services:
-            self.swarm.services.create(with_ids(service.body, names))
+            name, spec = str(service.body["Name"]), with_ids(service.body, names)
+            if live := self.swarm.services.find(name):
+                self.swarm.services.update(name, live.version, spec)
+            else:
+                self.swarm.services.create(spec)
         await self.sim.clock.sleep(30)
 
 

@@ -213,6 +213,36 @@ async def test_services_that_left_the_file_run_until_a_deploy_prunes_them(it: Sh
 
 
 @scenario
+async def test_an_orphan_stays_removed_and_a_declared_service_returns(it: Shop) -> None:
+    await it.deploy(service("db"), service("web"))
+    it.swarm.services.remove("shop_db")
+    assert await it.message("RemovedElsewhere") == "removed outside skep: db"
+    await it.sim.converged(60)
+    await it.restart()
+    assert await it.problems() == [("shop", "RemovedElsewhere")]
+    assert "skep stack rm shop" in (await it.core.problems())[0].advice
+    await it.deploy(service("web"))
+    await it.sim.clock.sleep(60)
+    assert await it.problems() == [("shop", "Orphaned")]
+    it.swarm.services.remove("shop_db")
+    await it.sim.clock.sleep(60)
+    assert (set(it.images()), await it.problems()) == ({"web"}, [])
+    assert await it.core.document(Key(Kind.WORKLOAD, "shop_db")) is None
+
+
+@scenario
+async def test_a_stack_that_docker_removed_says_so_until_the_next_deploy(it: Shop) -> None:
+    await it.deploy(service("db"), with_config("web"), site=b"one")
+    for name in it.images():
+        it.swarm.services.remove(f"shop_{name}")
+    it.swarm.objects.all.clear()
+    await it.sim.clock.sleep(60)
+    assert await it.message("RemovedElsewhere") == "removed outside skep: db, web"
+    await it.deploy(service("db"), with_config("web"), site=b"one")
+    assert await it.problems() == []
+
+
+@scenario
 async def test_a_rollback_restores_digests_and_configs_and_removes_only_newer_services(it: Shop) -> None:
     it.sim.world.registry["web:1"] = "sha256:a"
     await it.deploy(service("old", "web:2"))
@@ -246,13 +276,17 @@ def test_a_rollback_adopts_nothing(owner: str) -> None:
     async def steps(it: Shop) -> None:
         await it.deploy(service("db", "web:2"), service("web"))
         await it.deploy(service("web"), prune=True, adopt=True)
+        await it.core.pause(SHOP, "ann")
+        await it.core.rollback(SHOP, None, "ann")  # admitted before the name is taken
         if owner == "workload":
             await it.sim.apply(workload("shop_db", 1))
         else:
             it.swarm.services.create(service("db").body)
         await it.sim.clock.sleep(30)
         tasks = it.tasks()
-        await it.core.rollback(SHOP, None, "ann")
+        with pytest.raises(RefusedError, match=r"shop_db.*--adopt"):
+            await it.core.rollback(SHOP, 1, "ann")
+        await it.core.resume(SHOP, "ann")
         assert (await it.message("DeployFailed")).startswith("service db: ")
         assert it.tasks() == tasks
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from skep.model.errors import NotFoundError
+from skep.model.errors import NotFoundError, RefusedError
 from tests.sim.stack_files import SHOP
 from tests.sim.stack_project import Project, changes, simulated
 
@@ -60,12 +60,80 @@ async def test_a_rollback_does_what_its_plan_says(p: Project) -> None:
 
 
 @simulated
-async def test_a_rollback_plan_names_a_missing_secret(p: Project) -> None:
+async def test_a_rollback_is_refused_if_its_objects_are_missing(p: Project) -> None:
+    p.swarm.objects.create("config", {"Name": "site"}, b"shared")
+    p.file["configs"]["site"] = {"external": True}
     await p.deploy()
-    p.contents["key"] = b"second"
+    p.contents["key"], p.web["configs"] = b"second", []
     await p.deploy()
-    del p.swarm.objects.all["secret", "shop_key"]
-    assert "secret shop_key is missing" in str(await p.core.plan_rollback("shop", 1))
+    del p.swarm.objects.all["secret", "shop_key"], p.swarm.objects.all["config", "site"]
+    for command in (p.core.plan_rollback("shop", 1), p.core.rollback(SHOP, 1, "ann")):
+        with pytest.raises(RefusedError, match=r"external config site .* does not exist.*\n.*shop_key is missing"):
+            await command
+    assert len(await history(p)) == 2
+
+
+@simulated
+async def test_a_rollback_can_take_the_port_of_a_service_that_it_removes(p: Project) -> None:
+    p.web["ports"] = ["80:80"]
+    await p.deploy()
+    p.file["services"]["www"] = p.file["services"].pop("web")
+    await p.deploy(prune=True)
+    await p.core.rollback(SHOP, None, "ann")
+    await p.settle()
+    assert {one.name for one in p.swarm.services.listed()} == {"shop_db", "shop_web"}
+
+
+async def release_with_docker(p: Project, image: str = "web:2") -> None:
+    """Deploy with skep, and then give `web` another image, config and network with Docker."""
+    await p.deploy()
+    p.web |= {"image": image, "networks": ["front"]}
+    p.file["networks"], p.file["configs"]["site"]["name"], p.contents["site"] = {"front": {}}, "site2", b"docker"
+    await p.deploy_with_docker()
+    await p.sim.clock.sleep(30)
+
+
+@pytest.mark.parametrize("broken", ["web", "db"])
+def test_a_failed_deploy_returns_to_the_deploy_of_another_tool(broken: str) -> None:
+    async def steps(p: Project) -> None:
+        await release_with_docker(p)
+        tasks = p.tasks()
+        p.web["depends_on"], p.contents["site"] = {"db": {"condition": "service_healthy"}}, b"third"
+        p.file["services"][broken]["image"] = "missing:1"
+        await p.send(rollback_on_failure=True)
+        await p.settle()
+        assert (p.swarm.services.named("shop_web").image, p.mounted("shop_web", "Config")[2]) == ("web:2", b"docker")
+        assert len(tasks - p.tasks()) == 1
+        _, outside, _, rollback = await history(p)
+        assert outside[:2] == ("succeeded", "web.Image web:1 -> web:2")
+        assert rollback == ("succeeded", "rollback to generation 2")
+        await p.core.remove(SHOP, "ann", False)
+        await p.sim.clock.sleep(60)
+        assert p.swarm.objects.all == {}
+
+    simulated(steps)()
+
+
+@pytest.mark.parametrize("command", ["rollback", "retry"])
+def test_the_deploy_of_another_tool_can_be_undone_and_restored(command: str) -> None:
+    async def steps(p: Project) -> None:
+        await release_with_docker(p)
+        await (p.core.retry(SHOP, "ann") if command == "retry" else p.core.rollback(SHOP, None, "ann"))
+        await p.settle()
+        assert p.swarm.services.named("shop_web").image == "web:1"
+        await p.core.rollback(SHOP, None, "ann")
+        await p.settle()
+        assert p.swarm.services.named("shop_web").image == "web:2"
+
+    simulated(steps)()
+
+
+@simulated
+async def test_a_failed_deploy_of_another_tool_is_no_rollback_target(p: Project) -> None:
+    await release_with_docker(p, "missing:1")
+    await p.send(rollback_on_failure=True)
+    await p.settle()
+    assert (await history(p))[2:] == [("succeeded", "rollback to generation 1")]
 
 
 @simulated

@@ -3,9 +3,11 @@
 import asyncio
 from dataclasses import replace
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
+from skep.controller.stacks.survey import Surveyor
 from skep.controller.stacks.workloads import workloads_of
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key, Kind, StackSpec
@@ -103,6 +105,20 @@ async def test_a_port_is_free_once_its_service_is_pruned(p: Project) -> None:
 
 
 @simulated
+async def test_services_cannot_wait_for_each_others_ports(p: Project) -> None:
+    p.web["ports"], p.db["ports"] = ["80:80"], ["81:80"]
+    await p.deploy()
+    fault = "services.db.ports: the services would wait for each other: db needs port 80/tcp from web, and web "
+    p.web["ports"], p.db["ports"] = ["81:80"], ["80:80"]
+    assert await refusal(p) == [fault + "needs port 81/tcp from db"]
+    p.web |= {"ports": ["82:80"], "depends_on": ["db"]}
+    assert await refusal(p) == [fault + "depends on db"]
+    del p.web["depends_on"]
+    await p.send()
+    await p.settle()
+
+
+@simulated
 async def test_a_swarm_takes_shared_host_ports_and_engine_only_fields(p: Project) -> None:
     for service in (p.web, p.db):
         service |= {"ports": [{"target": 80, "published": 80, "mode": "host"}], "privileged": True}
@@ -165,6 +181,13 @@ async def test_text_that_is_not_unicode_is_a_fault(p: Project) -> None:
 
 
 # --- Plans
+
+
+@simulated
+async def test_a_plan_surveys_the_cluster_once(p: Project) -> None:
+    with patch.object(Surveyor, "survey", autospec=True, side_effect=Surveyor.survey) as survey:
+        await p.core.plan(request(p.spec()))
+    assert survey.call_count == 1
 
 
 @simulated

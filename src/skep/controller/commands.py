@@ -16,10 +16,10 @@ from skep.controller.clusters import Place, Topology
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
-from skep.controller.stacks.history import restored, retried, rollback_target, rotated_objects
+from skep.controller.stacks.history import retried, rotated_objects
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
-from skep.model.state import Deploy, Record, Role
+from skep.model.state import Deploy, Record, Revision, Role
 from skep.model.views import PLAIN, ApplyOptions, ChangeView, PlanView, StackPlanView
 from skep.planner.messages import explain_field
 from skep.ports import Clock
@@ -30,6 +30,7 @@ from skep.store.documents import SpecDocument, spec_of
 
 if TYPE_CHECKING:
     from skep.controller.stacks.requests import StackRequests
+    from skep.controller.stacks.survey import Survey
 
 log = structlog.get_logger()
 
@@ -61,6 +62,7 @@ class _Update:
     author: Author
     deploy: Deploy | None = None
     plan: StackPlanView | None = None
+    outside: Revision | None = None
 
 
 class Commands:
@@ -97,22 +99,31 @@ class Commands:
 
         Raises InvalidError or RefusedError with all faults found.
         """
+        parsed, _ = await self.admit(files, options)
+        return parsed
+
+    async def admit(
+        self, files: Sequence[SourceFile], options: ApplyOptions
+    ) -> tuple[tuple[ParsedSpec, ...], dict[Key, "Survey"]]:
+        """Like `read`, but also returns the survey of each stack, which its plan needs."""
         parsed, faults = read(files, options.kind)
         hidden = [(one, hidden_faults(one)) for one in parsed]
         readable = [one for one, its_faults in hidden if not its_faults]
         found = [*faults, *(fault for _, its_faults in hidden for fault in its_faults)]
-        specs = [one.spec for one in readable]
+        specs, surveys = [one.spec for one in readable], {}
         for one in readable:
             if isinstance(one.spec, StackSpec):
-                of_stack = await self._stacks().faults(one.spec, specs, adopt=options.adopt)
-                found += [replace(fault, file=one.file) for fault in of_stack]
+                try:
+                    surveys[one.spec.key] = await self._stacks().admit(one.spec, specs, adopt=options.adopt)
+                except InvalidError as error:
+                    found += [replace(fault, file=one.file) for fault in error.faults]
         await self._validator.check(readable, found)
         if not parsed:
             raise InvalidError([Fault("contains no group or workload", file=f.name) for f in files])
         await self._refuse_owned("apply", [spec.key for spec in specs])
         await self._conflicts.refuse(specs)
         await self._safety.refuse(specs)
-        return parsed
+        return parsed, surveys
 
     async def _refuse_owned(self, command: str, keys: Collection[Key]) -> None:
         """Raise RefusedError if one of the keys is the workload of a stack."""
@@ -140,7 +151,10 @@ class Commands:
         try:
             if isinstance(spec, StackSpec):
                 return await self._stacks().deploy(
-                    spec, request, options, lambda stack, deploy: store(stack, again=True, deploy=deploy)
+                    spec,
+                    request,
+                    options,
+                    lambda stack, deploy, outside: store(stack, again=True, deploy=deploy, outside=outside),
                 )
             return await store(spec)
         except OtherGenerationError as error:
@@ -164,6 +178,7 @@ class Commands:
         resolve: bool = False,
         only: int | None = None,
         deploy: Deploy | None = None,
+        outside: Revision | None = None,
     ) -> ChangeView:
         """Store a checked spec and describe the change. `only` is the generation that the object must be at."""
         text, again = to_json(spec), again or self._awaits_apply(spec.key)
@@ -181,6 +196,7 @@ class Commands:
                     resolve=resolve,
                     only=only,
                     deploy=deploy,
+                    outside=outside,
                 )
             except OtherGenerationError:
                 raise
@@ -297,6 +313,7 @@ class Commands:
                     again=again,
                     only=document.generation,
                     deploy=update.deploy,
+                    outside=update.outside,
                 )
             except OtherGenerationError:
                 continue
@@ -314,8 +331,10 @@ class Commands:
         """Store the same spec as a new generation, which resets the back-off (W38)."""
 
         async def same(document: SpecDocument) -> _Update:
-            spec, deploy = retried(document) if key.kind is Kind.STACK else (spec_of(document.spec), None)
-            return _Update(spec, self._author(who, why), deploy)
+            if key.kind is not Kind.STACK:
+                return _Update(spec_of(document.spec), self._author(who, why))
+            spec, deploy = retried(document)
+            return _Update(spec, self._author(who, why), deploy, outside=await self._stacks().outside_deploy(document))
 
         return await self._update(key, same, again=True)
 
@@ -346,7 +365,7 @@ class Commands:
         """Store the template of revision `to` as a new generation, keeping the current count (W48).
 
         The default is the latest different template that was `complete` and was not rolled back automatically. The
-        result passes the same checks as an apply. A stack skips them, and also restores its counts and images.
+        result passes the same checks as an apply. A stack also restores its counts and images.
         """
 
         async def rolled_back(document: SpecDocument) -> _Update:
@@ -359,10 +378,9 @@ class Commands:
             return _Update(spec, self._author(who, why or f"rollback to generation {revision.generation}"))
 
         async def stack_rolled_back(document: SpecDocument) -> _Update:
-            spec, deploy = restored(rollback_target(document, to))
-            plan = await self._stacks().plan_rollback(spec, deploy)
-            author = self._author(who, why or f"rollback to generation {deploy.restores}")
-            return _Update(spec, author, deploy, plan.stack)
+            rollback = await self._stacks().admit_rollback(document, to)
+            author = self._author(who, why or f"rollback to generation {rollback.deploy.restores}")
+            return _Update(rollback.spec, author, rollback.deploy, rollback.plan.stack, rollback.outside)
 
         if key.kind is Kind.STACK:
             return await self._update(key, stack_rolled_back, if_generation, again=True)
@@ -372,7 +390,7 @@ class Commands:
     async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None) -> PlanView:
         """Return the effects of a stack's rollback, and change nothing."""
         document = await self._updatable(Key(Kind.STACK, stack), if_generation)
-        plan = await self._stacks().plan_rollback(*restored(rollback_target(document, to)))
+        plan = (await self._stacks().admit_rollback(document, to)).plan
         return replace(plan, changed=(), fields=())
 
     async def pause(self, key: Key, record: Record, who: str, why: str = "") -> ChangeView:

@@ -295,7 +295,13 @@ class ControlPlane:
         name, limits = options.controller, options.limits
         groups = GroupReadiness(self._topology, self.standing, world.clock, self._is_draining)
         stack_services = StackServices(
-            world.clusters, world.secrets, world.clock, world.rng, world.mark_of_login, self.client_logins
+            world.clusters,
+            world.secrets,
+            world.clock,
+            world.rng,
+            world.mark_of_login,
+            self.client_logins,
+            self._catalog,
         )
         services = ServiceBackend(
             self._topology,
@@ -349,13 +355,14 @@ class ControlPlane:
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make, without storing anything."""
-        specs = [p.spec for p in await self._commands.read(files, options)]
+        parsed, surveys = await self._commands.admit(files, options)
+        specs = [one.spec for one in parsed]
         existing = {document.key for document in await self._catalog.list()}
         await self._refresh(*(spec.key for spec in specs if spec.key in existing))
         preview = Preview(self._catalog, self._reconciler, self._effects, self._awaits_apply)
         others = iter(await preview.plan([spec for spec in specs if not isinstance(spec, StackSpec)], options))
         plans = [
-            await self._stack_requests().plan(spec, specs, options) if isinstance(spec, StackSpec) else next(others)
+            await self._stack_requests().plan(surveys[spec.key], options) if spec.key in surveys else next(others)
             for spec in specs
         ]
         return tuple(plans)

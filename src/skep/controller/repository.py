@@ -151,6 +151,7 @@ class SpecCatalog:
         only: int | None = None,
         owner: StackOwner | None = None,
         deploy: Deploy | None = None,
+        outside: Revision | None = None,
         term: int | None = None,
     ) -> SpecDocument:
         """Store a spec as the next generation. A new object gets `uid`; a freed one keeps its UID and members.
@@ -158,6 +159,7 @@ class SpecCatalog:
         An unchanged spec is stored only with `again` or `resolve`. Raises OtherGenerationError unless the key is at
         generation `only`. Calls for one key are serialised, so they do not conflict with each other.
         A workload keeps its `owner` until it is freed. Users' requests have no `term`.
+        `outside` is another tool's deploy of a stack. It enters the history first, unless its generation is taken.
         """
         async with self._lock(key):
             stored = await self._store.get(spec_path(key))
@@ -167,6 +169,8 @@ class SpecCatalog:
             before = await self._with_identity(current or await self._freed(key))
             if before and current and not (again or resolve) and is_unchanged(before, spec, adopt):
                 return before
+            if before and outside and outside.generation == before.generation + 1:
+                before = with_revision(before, outside)
             document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
             revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why, deploy=deploy)
             history = await self.extended_history(before, revision)
@@ -314,6 +318,11 @@ def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> 
 def is_unchanged(before: SpecDocument, spec: bytes, adopt: bool) -> bool:
     """Whether applying `spec` would change nothing. Omitting `adopt` is not a change."""
     return not before.removed and not before.fault and is_same(before.spec, spec) and (before.adopt or not adopt)
+
+
+def with_revision(document: SpecDocument, revision: Revision) -> SpecDocument:
+    """Return the document with `revision` as its newest generation."""
+    return replace(document, generation=revision.generation, spec=revision.spec, history=(revision, *document.history))
 
 
 def next_document(

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from skep.controller import service_status, service_undo
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.image_digests import is_awaited, is_due, registry_timeout_s
+from skep.controller.repository import SpecCatalog
 from skep.controller.service_status import TaskCounts
 from skep.controller.services import (
     LOGIN_LABEL,
@@ -27,12 +28,13 @@ from skep.controller.services import (
     service_named,
     without_drains,
 )
+from skep.controller.stacks.history import stack_of
 from skep.model.engine import PinnedImage, Service, Task
-from skep.model.errors import RecreateRequiredError
+from skep.model.errors import NotReadyError, RecreateRequiredError
 from skep.model.json import JsonObject, object_at
-from skep.model.plan import NoteKind, Reason
+from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.service_drain import halts_on_failure, is_updating, leaving
-from skep.model.spec import WorkloadSpec
+from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import Desired, Entry, Health, Member, Observed, Phase, Record
 from skep.planner import service_spec, stack_service
 from skep.planner.members import PROVEN_S
@@ -96,6 +98,8 @@ async def choose_image(
 
 # --- Desired state
 
+ORPHAN_REMOVED = "the service was removed outside skep, and is in no stack file"
+
 
 @dataclass(frozen=True, slots=True)
 class Deploy:
@@ -106,6 +110,7 @@ class Deploy:
     claimed: the service belongs to this workload even without skep's labels.
     delivered, settled: this generation has reached the service, and has been fully rolled out.
     yielded: another tool has deployed the service since then.
+    orphaned: the service has left the stack file, so it is not created again.
     """
 
     spec: JsonObject = field(repr=False)
@@ -115,6 +120,7 @@ class Deploy:
     delivered: bool
     settled: bool
     yielded: bool
+    orphaned: bool
     client_login: str | None = field(repr=False)
     client_login_hash: str
 
@@ -129,6 +135,7 @@ class StackServices:
     rng: random.Random
     mark_of_login: MarkOfLogin
     client_logins: ClientLogins
+    catalog: SpecCatalog
 
     async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
         """Implements services.Prepare."""
@@ -139,6 +146,7 @@ class StackServices:
         names, missing = await look_up_names(engine, *stack_service.references(service))
         fingerprint = service_spec.fingerprint(service, self.secrets.keyed_hash)
         client_login = self.client_logins.of(spec)
+        stack = await self.catalog.get(Key(Kind.STACK, origin_of(spec).stack))
         deploy = Deploy(
             spec=service,
             networks=names.networks,
@@ -147,9 +155,16 @@ class StackServices:
             delivered=not workload.is_asked_anew and record.ledger.applied == fingerprint,
             settled=record.settled == document.generation,
             yielded=record.yielded == document.generation,
+            orphaned=record.claimed and stack is not None and not _declares(stack, spec),
             client_login=client_login,
             client_login_hash=self._hash(client_login),
         )
+        hold = "another tool has deployed the stack" if deploy.yielded else ""
+        if stack and await _was_removed(workload, deploy, record, lacks_objects=bool(missing)):
+            record = replace(record, removed_in=stack.generation)
+            hold = ORPHAN_REMOVED if deploy.orphaned else hold
+        elif deploy.orphaned:
+            record = replace(record, removed_in=0)
         workload = replace(
             workload,
             rendered={} if missing else {FORMAT: stack_service.with_ids(service, names)},
@@ -162,7 +177,7 @@ class StackServices:
             fingerprint=fingerprint,
             lasting_s=0.0 if once else MONITOR_S if spec.restart.may_complete else PROVEN_S,
             stack=origin_of(spec).stack,
-            hold="another tool has deployed the stack" if deploy.yielded else "",
+            hold=hold,
             limits=replace(desired.limits, progress_s=progress_s, failure_action=""),
         )
         actuator = StackServiceActuator(workload, deploy, self.clusters, self.clock, self.rng)
@@ -188,6 +203,20 @@ class StackServices:
         return replace(
             record, image=image.reference, platforms=image.platforms, image_spec=spec.image, resolved=document.resolve
         )
+
+
+def _declares(stack: SpecDocument, spec: WorkloadSpec) -> bool:
+    """An unreadable stack is assumed to declare all its workloads."""
+    name = origin_of(spec).service
+    return bool(stack.fault) or any(one.name == name for one in stack_of(stack.spec).contents.services)
+
+
+async def _was_removed(workload: Workload, deploy: Deploy, record: Record, *, lacks_objects: bool) -> bool:
+    """Whether another tool has removed the service. The ledger shows this, unless skep does not create it again."""
+    is_expected = deploy.settled and not deploy.yielded
+    if deploy.orphaned or (is_expected and lacks_objects):
+        return workload.engine is not None and await service_named(workload.engine, workload.spec.name) is None
+    return is_expected and any(entry.kind is ActionKind.CREATE for entry in record.ledger.entries)
 
 
 def is_taken_over(document: SpecDocument, record: Record) -> bool:
@@ -326,6 +355,8 @@ class StackServiceActuator(ServiceActuator):
         return {**spec, "Labels": {**object_at(spec, "Labels"), **own, FINGERPRINT_LABEL: fingerprint, **logins}}
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
+        if self._deploy.orphaned:
+            raise NotReadyError(ORPHAN_REMOVED)
         await self._create(self._labelled(desired.fingerprint, self._logins()), advance, self._deploy.client_login)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:

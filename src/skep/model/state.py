@@ -374,6 +374,8 @@ class ConditionType(StrEnum):
     """Unmanaged containers run under the object's name (W21)."""
     COMPLETE = "Complete"
     """Replaces Available for jobs: all replicas have exited successfully."""
+    DRIFTED = "Drifted"
+    """Another tool has removed services of a stack. Lasts until the next deploy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -403,6 +405,7 @@ class Record:
     complete: the most recent fully rolled out generations, oldest first.
     claimed: a stack's service belongs to this workload, even if it lacks skep's labels.
     yielded: the generation during which another tool deployed that service, or 0.
+    removed_in: the stack's generation during which another tool removed that service, or 0.
     """
 
     key: Key
@@ -427,6 +430,7 @@ class Record:
     settled_platforms: tuple[str, ...] = ()
     claimed: bool = False
     yielded: int = 0
+    removed_in: int = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -151,6 +151,12 @@ SIDE_RULES = {
         AT_ONCE, "skep rolled back a failed release", "Apply a corrected spec.", "skep {kind} history {name}", ""
     ),
     "Orphaned": Rule(NEVER, "has orphaned services", "To remove them, deploy with --prune.", next=""),
+    "RemovedElsewhere": Rule(
+        AT_ONCE,
+        "skep restores services that were removed with Docker",
+        "To remove the stack, run `skep stack rm {name}`. To keep it and clear this notice, deploy it again.",
+        next="",
+    ),
     "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
 }
 """Problems that even a ready object can have. Their IDs end with the reason."""
@@ -203,7 +209,7 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
     if "Orphaned" in stated:
         orphaned = _problem(facts, "Orphaned", SIDE_RULES["Orphaned"], stated["Orphaned"])
         yield replace(orphaned, attention=Attention.ON_PURPOSE)
-    for reason in ("RollFailed", "LeftAlone"):
+    for reason in ("RollFailed", "RemovedElsewhere", "LeftAlone"):
         if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
 

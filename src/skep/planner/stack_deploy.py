@@ -15,6 +15,7 @@ from skep.model.views import KeyView
 from skep.planner.messages import DEPLOYED_ELSEWHERE, EventText
 
 DEPLOY_FAILED = "DeployFailed"
+REMOVED_ELSEWHERE = "RemovedElsewhere"
 
 TOLERATED_S = {
     ConditionType.NAME_CONFLICT: 0.0,
@@ -99,6 +100,7 @@ class StackFacts:
     cannot_undo: a rollback on failure was requested, but no earlier deploy has succeeded.
     undone: the failure that made skep roll back, if any.
     conditions: those of the previous plan, if it was for this generation.
+    removed_elsewhere: the services that another tool has removed during this generation.
     """
 
     generation: int
@@ -112,6 +114,7 @@ class StackFacts:
     cannot_undo: bool = False
     undone: str = ""
     conditions: tuple[Condition, ...] = ()
+    removed_elsewhere: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +174,8 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
     view = service.view
     if facts.removed or not service.declared:
         is_added_since = 0 < facts.restores < service.created_in
-        if facts.removed or facts.prune or is_added_since or (view and view.removed):
+        is_gone = service.name in facts.removed_elsewhere
+        if facts.removed or facts.prune or is_added_since or is_gone or (view and view.removed):
             return ServiceStatus(ServiceState.REMOVING, trouble(view) if view and view.removed else "")
         return ServiceStatus(ServiceState.ORPHANED, "no longer in the stack file; deploy with --prune to remove it")
     if service.conflict:
@@ -312,6 +316,12 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
     if orphans := [*_named(plan.services, ServiceState.ORPHANED), *unmanaged]:
         message = f"not in the stack file: {', '.join(orphans)}"
         yield Condition(ConditionType.UNOWNED, True, "Orphaned", message)
+    if removed := _declared_but_removed(facts):
+        yield Condition(ConditionType.DRIFTED, True, REMOVED_ELSEWHERE, f"removed outside skep: {', '.join(removed)}")
+
+
+def _declared_but_removed(facts: StackFacts) -> list[str]:
+    return [one.name for one in facts.services if one.declared and one.name in facts.removed_elsewhere]
 
 
 def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
@@ -345,8 +355,9 @@ def _dated(condition: Condition, facts: StackFacts, wall_s: float) -> Condition:
 
 
 def deployed_elsewhere(facts: StackFacts) -> list[str]:
-    """The declared services that another tool has deployed since skep did."""
-    views = {one.name: one.view for one in facts.services if one.declared and one.view and _is_observed(one.view)}
+    """The declared services that another tool has deployed since this deploy reached them."""
+    reached = (one for one in facts.services if one.declared and one.generation == facts.generation)
+    views = {one.name: one.view for one in reached if one.view and _is_observed(one.view)}
     return [name for name, view in views.items() if any(c.reason == DEPLOYED_ELSEWHERE for c in view.conditions)]
 
 
@@ -363,7 +374,7 @@ def new_events(facts: StackFacts, plan: StackPlan) -> Iterator[EventText]:
     if plan.ready and not facts.succeeded:
         yield EventText("Deployed", f"{generation}: all services are ready")
     for one in plan.conditions:
-        if one.reason in (DEPLOY_FAILED, "Orphaned") and (one.reason, one.message) not in known:
+        if one.reason in (DEPLOY_FAILED, REMOVED_ELSEWHERE, "Orphaned") and (one.reason, one.message) not in known:
             yield EventText(one.reason, f"{generation}: {one.message}")
 
 
@@ -382,3 +393,4 @@ def redeploy_reasons(facts: StackFacts, plan: StackPlan) -> Iterator[str]:
         elif is_struggling or state in (ServiceState.FAILED, ServiceState.DEGRADED):
             yield f"service {service.name} is not ready"
     yield from (f"service {name} is not in the stack file" for name in facts.cluster.unmanaged if facts.prune)
+    yield from (f"service {name} was removed outside skep" for name in _declared_but_removed(facts))

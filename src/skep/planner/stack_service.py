@@ -74,6 +74,11 @@ def running_image(live: JsonObject, body: JsonObject) -> PinnedImage | None:
     is_unchanged = written is not None and value_at(live, "Labels", IMAGE_LABEL) == written
     if not is_unchanged and image_of(live).partition("@")[0] != image_of(body):
         return None
+    return live_image(live)
+
+
+def live_image(live: JsonObject) -> PinnedImage:
+    """The image and platforms of a live service."""
     platforms = map(object_at, list_at(live, *_PLACEMENT, "Platforms"))
     return PinnedImage(image_of(live), tuple(f"{p.get('OS', '')}/{p.get('Architecture', '')}" for p in platforms))
 
@@ -107,6 +112,18 @@ def with_ids(service: JsonObject, names: Names) -> JsonObject:
         if used := [object_at(one) for one in list_at(service, *path)]:
             service = _with_value(service, path, [{**one, f"{kind}ID": ids[str(one[f"{kind}Name"])]} for one in used])
     return _with_references(service, names.networks, names.configs)
+
+
+def _with_names(service: JsonObject, network_names: Mapping[str, str]) -> JsonObject:
+    configs = list_at(service, *_CONTAINER, "Configs")
+    config_names = {str(value_at(one, "ConfigID")): str(value_at(one, "ConfigName")) for one in configs}
+    return _with_references(service, network_names, config_names)
+
+
+def body_of(live: JsonObject, networks: Mapping[str, str]) -> JsonObject:
+    """A live spec in the form of a stack's service: with names, and without a digest. `networks` are IDs by name."""
+    body = _with_names(live, {id: name for name, id in networks.items()})
+    return _with_value(body, (*_CONTAINER, "Image"), image_of(live).partition("@")[0])
 
 
 def _with_references(service: JsonObject, networks: Mapping[str, str], configs: Mapping[str, str]) -> JsonObject:
@@ -215,10 +232,8 @@ def needs_newer_api(service: JsonObject) -> bool:
 
 def _comparable(service: JsonObject, network_names: Mapping[str, str]) -> JsonObject:
     """The spec with names instead of IDs, a flat mode, and none of skep's labels."""
-    configs = list_at(service, *_CONTAINER, "Configs")
-    config_names = {str(value_at(one, "ConfigID")): str(value_at(one, "ConfigName")) for one in configs}
     return {
-        **_with_references(service, network_names, config_names),
+        **_with_names(service, network_names),
         "Labels": {name: value for name, value in object_at(service, "Labels").items() if name not in _OWN_LABELS},
         "Mode": mode_of(service).replace("Job", "-job"),
         "Replicas": replicas_of(service) if mode_of(service).startswith("Replicated") else None,

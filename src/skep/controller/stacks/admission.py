@@ -2,6 +2,8 @@
 
 import re
 from collections.abc import Iterator, Mapping
+from graphlib import CycleError, TopologicalSorter
+from itertools import pairwise
 
 from skep.controller.admission import is_port_taken, published_ports, publishing_workloads
 from skep.controller.stacks.survey import Survey
@@ -36,6 +38,7 @@ def stack_faults(survey: Survey, *, adopt: bool) -> Iterator[Fault]:
     yield from _object_faults(survey)
     if survey.cluster.kind is ClusterKind.SWARM:
         yield from _port_faults(survey)
+        yield from _port_swap_faults(survey)
         yield from _swarm_service_faults(survey)
         yield from _swarm_object_faults(survey)
     elif survey.cluster.kind in CONTAINERS:
@@ -64,7 +67,7 @@ def _other_workloads(survey: Survey) -> list[WorkloadSpec]:
         one for name, one in survey.stored.items() if name in survey.local and not one.removed
     )
     others = {one.name: one for one in (*stored, *_neighbour_workloads(survey))}
-    replaced = {*(one.name for one in survey.workloads), *(survey.orphans() if survey.spec.prune else ())}
+    replaced = {*(one.name for one in survey.workloads), *survey.pruned()}
     return [one for name, one in others.items() if name not in replaced]
 
 
@@ -73,7 +76,7 @@ def _other_workloads(survey: Survey) -> list[WorkloadSpec]:
 
 def _name_faults(survey: Survey, adopt: bool) -> Iterator[Fault]:
     requested, unmanaged = {one.name for one in _neighbour_workloads(survey)}, []
-    pruned = survey.orphans() if survey.spec.prune else ()
+    pruned = survey.pruned()
     spellings = {name.casefold(): name for name in sorted({*survey.services, *survey.local}) if name not in pruned}
     for workload in survey.workloads:
         name, live = workload.name, survey.services.get(workload.name)
@@ -158,6 +161,8 @@ def _object_faults(survey: Survey) -> Iterator[Fault]:
         exists = data.deployed_as and (survey.unreachable or (kind, data.deployed_as) in survey.inventory.objects)
         if data.content is None and not data.body.get("Driver") and not exists:
             message = "the content is neither in the request nor on the cluster. Deploy from the stack file"
+            if survey.rollback:
+                message = f"{kind} {data.deployed_as} is missing, and skep does not store its content"
             yield Fault(message, _object_path(survey, kind, data.name))
 
 
@@ -219,7 +224,7 @@ def _port_faults(survey: Survey) -> Iterator[Fault]:
     stored = [one for name, one in survey.stored.items() if name in survey.local]
     after = {one.name: published_ports(one) for one in publishing_workloads(stored)} | live
     after |= {one.name: published_ports(one) for one in _neighbour_workloads(survey)}
-    leaving = [one.key.name for one in stored if one.removed] + (survey.orphans() if survey.spec.prune else [])
+    leaving = [one.key.name for one in stored if one.removed] + survey.pruned()
     after |= {name: {} for name in (*leaving, *(one.name for one in survey.workloads))}
     for workload in survey.workloads:
         ports = after[workload.name] = _published(origin_of(workload).body)
@@ -228,6 +233,39 @@ def _port_faults(survey: Survey) -> Iterator[Fault]:
                 if is_port_taken(port, (workload.name, other), after):
                     advice = "Use --prune to remove it" if other in survey.orphans() else "Choose another port"
                     yield Fault(f"port {port} is also published by {other}. {advice}", f"{_path(workload)}.ports")
+
+
+def _port_swap_faults(survey: Survey) -> Iterator[Fault]:
+    """A Swarm rejects an update while another service has the port, so services can block each other forever."""
+    services = survey.spec.contents.services
+    running = {one.name: survey.services.get(str(one.body["Name"])) for one in services}
+    held = {name: _published(live.spec) for name, live in running.items() if live}
+    needed = {
+        (service.name, holder): port
+        for service in services
+        for port, mode in _published(service.body).items()
+        for holder, ports in held.items()
+        if holder != service.name and port in ports and "ingress" in (mode, ports[port])
+    }
+    order = TopologicalSorter({one.name: [other.service for other in one.depends_on] for one in services})
+    for name, holder in needed:
+        order.add(name, holder)
+    try:
+        order.prepare()
+    except CycleError as error:
+        waits = list(pairwise(reversed(error.args[1])))
+        reasons = (
+            f"{name} needs port {needed[name, other]} from {other}"
+            if (name, other) in needed
+            else f"{name} depends on {other}"
+            for name, other in waits
+        )
+        name, holder = next(wait for wait in waits if wait in needed)
+        yield Fault(
+            f"the services would wait for each other: {', and '.join(reasons)}. First deploy with port "
+            f"{needed[name, holder]} on neither {name} nor {holder}",
+            f"services.{name}.ports",
+        )
 
 
 def _published(service: JsonObject) -> Mapping[str, str]:

@@ -176,10 +176,12 @@ class StackReconciler:
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
         owned, deploy = await self.owned.of(document.key.name), current_deploy(document)
         views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
+        records = {name: await self._records.glance(one.key) for name, one in owned.items()}
         return StackFacts(
             generation=document.generation,
             services=await self.owned.facts(document, cluster, owned, views),
             cluster=found,
+            removed_elsewhere=frozenset(name for name, one in records.items() if one.removed_in == document.generation),
             # A deletion also removes unmanaged services, as `docker stack rm` does, if skep ever ran the stack.
             prune=bool(record.settled) if document.removed else stack_of(document.spec).prune,
             removed=document.removed,

@@ -1,24 +1,25 @@
 """Checks, plans and deploys the stacks of a request. A plan and a deploy make the same decision from the same facts."""
 
 import re
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
-from skep.controller.repository import SpecCatalog, require_generation
+from skep.controller.repository import SpecCatalog, require_generation, with_revision
 from skep.controller.revisions import fields
+from skep.controller.stack_services import is_taken_over
 from skep.controller.stacks.admission import stack_faults
-from skep.controller.stacks.history import current_deploy, stack_of, summary
+from skep.controller.stacks.history import current_deploy, restored, rollback_target, stack_of, summary
 from skep.controller.stacks.objects import StackObjects, contents_of
+from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.workloads import CONTAINERS
 from skep.model.errors import Fault, InvalidError, RefusedError, UnavailableError
-from skep.model.spec import Spec, StackSpec
+from skep.model.spec import Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
 from skep.model.views import ApplyOptions, ChangeView, ObjectPlanView, PlanView, ServicePlanView, StackPlanView
 from skep.planner import engine_stacks
 from skep.planner.messages import explain_field
-from skep.planner.stack_objects import data_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 
@@ -26,6 +27,16 @@ _NO_ACTION = frozenset({"unchanged", "orphaned", "differs"})
 
 _OWN_FIELD = re.compile(r"(Cluster|RollbackOnFailure|ResolveImage|[^.]+\.DependsOn)\b")
 """The fields of a stack that the plans of its services and objects do not show."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rollback:
+    """An admitted rollback. `outside` is the deploy of another tool that it replaces, if any."""
+
+    spec: StackSpec
+    deploy: Deploy
+    plan: PlanView
+    outside: Revision | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,30 +52,46 @@ class StackRequests:
     services: ServicePreview
     redeploy_reasons: Callable[[StackSpec], Awaitable[Sequence[str]]]
 
-    async def faults(self, spec: StackSpec, request: Sequence[Spec], *, adopt: bool) -> list[Fault]:
-        """Return all reasons why the stack cannot be deployed."""
+    async def _survey(self, spec: StackSpec, request: Sequence[Spec]) -> Survey:
+        return await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
+
+    async def admit(self, spec: StackSpec, request: Sequence[Spec], *, adopt: bool) -> Survey:
+        """Survey the stack. Raises InvalidError with all reasons why it cannot be deployed."""
         try:
-            survey = await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
+            survey = await self._survey(spec, request)
         except RefusedError as error:
-            return [Fault(str(error))]
-        return list(stack_faults(survey, adopt=adopt))
+            raise InvalidError([Fault(str(error))]) from None
+        if faults := list(stack_faults(survey, adopt=adopt)):
+            raise InvalidError(faults)
+        return survey
 
-    async def plan(self, spec: StackSpec, request: Sequence[Spec], options: ApplyOptions) -> PlanView:
-        """Return the effects of deploying the stack."""
-        survey = await self.surveyor.survey(spec, await self.surveyor.locate(spec, request), request)
-        return await self._plan(survey, options)
+    async def admit_rollback(self, document: SpecDocument, to: int | None) -> Rollback:
+        """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
+        outside = await self.outside_deploy(document)
+        spec, deploy = restored(rollback_target(with_revision(document, outside) if outside else document, to))
+        survey = replace(await self._survey(spec, [spec]), rollback=deploy)
+        if faults := list(stack_faults(survey, adopt=False)):
+            heading = (
+                f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
+            )
+            raise RefusedError("\n".join([heading, *map(str, faults)]))
+        return Rollback(spec, deploy, await self.plan(survey, ApplyOptions()), outside)
 
-    async def plan_rollback(self, spec: StackSpec, deploy: Deploy) -> PlanView:
-        """Return the effects of restoring a revision."""
-        survey = await self.surveyor.survey(spec, await self.surveyor.locate(spec, [spec]), [spec])
-        return await self._plan(replace(survey, rollback=deploy), ApplyOptions())
+    async def outside_deploy(self, document: SpecDocument) -> Revision | None:
+        """Return another tool's deploy as a revision. Calls the cluster only if a workload reports such a deploy."""
+        spec, taken_over = stack_of(document.spec), await self._taken_over(document.key.name)
+        return outside_revision(await self._survey(spec, [spec]), taken_over) if taken_over else None
+
+    async def _taken_over(self, stack: str) -> list[str]:
+        own = [one for one in await self.catalog.list(Kind.WORKLOAD) if one.owner and one.owner.stack == stack]
+        return [one.key.name for one in own if is_taken_over(one, await self.services.record(one.key))]
 
     async def deploy(
         self,
         spec: StackSpec,
         request: Sequence[Spec],
         options: ApplyOptions,
-        store: Callable[[StackSpec, Deploy], Awaitable[ChangeView]],
+        store: Callable[[StackSpec, Deploy, Revision | None], Awaitable[ChangeView]],
     ) -> ChangeView:
         """Create the stack's objects and `store` a new generation, unless the stack is unchanged.
 
@@ -78,11 +105,14 @@ class StackRequests:
             if faults := list(stack_faults(survey, adopt=options.adopt)):
                 raise InvalidError(faults)
             await self._remember_logins(spec, options)
-            plan = await self._plan(survey, options)
+            plan = await self.plan(survey, options)
+            outside = outside_revision(survey, await self._taken_over(spec.name))
             deploy = Deploy(changes=tuple(summary(spec.name, plan.stack or StackPlanView())))
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
                 stored = await (
-                    self.catalog.require(spec.key) if plan.change == "unchanged" else store(survey.spec, deploy)
+                    self.catalog.require(spec.key)
+                    if plan.change == "unchanged"
+                    else store(survey.spec, deploy, outside)
                 )
         return ChangeView(plan.key, plan.change, stored.generation, plan.changed, plan.fields, stack=plan.stack)
 
@@ -92,7 +122,8 @@ class StackRequests:
         if spec.name in options.logins or stored is None or stored.removed:
             self.services.client_logins.remember(spec.name, options.logins.get(spec.name, {}))
 
-    async def _plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
+    async def plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
+        """Return the effects of deploying an admitted stack."""
         spec, stored = survey.spec, await self.catalog.get(survey.spec.key)
         before = None if stored is None or stored.removed else stored
         restores = survey.rollback.restores if survey.rollback else 0
@@ -148,17 +179,6 @@ def _notes(survey: Survey, before: SpecDocument | None) -> list[str]:
     notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
     if survey.unreachable:
         notes.append(f"not compared with the cluster, and the deploy waits for it: {survey.unreachable}")
-    if survey.rollback and not survey.unreachable:
-        notes += _rollback_obstacles(survey)
     if before and before.paused and not before.paused.automatic:
         notes.append(f"the stack is paused: services change after `skep stack resume {survey.spec.name}`")
     return notes
-
-
-def _rollback_obstacles(survey: Survey) -> Iterator[str]:
-    for kind, data in data_of(survey.spec.contents):
-        if (kind, data.deployed_as) not in survey.inventory.objects and not data.body.get("Driver"):
-            yield f"the rollback cannot finish: {kind} {data.deployed_as} is missing. Deploy from the files instead"
-    for one in survey.workloads:
-        if one.name in survey.services and one.name not in survey.stored:
-            yield f"the rollback cannot finish: skep does not manage {one.name}. Deploy from the files with --adopt"

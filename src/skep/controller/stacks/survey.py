@@ -65,6 +65,10 @@ class Survey:
         own = self.own_workload(orphan)
         return bool(own and own.owner and own.owner.created_in > self.rollback.restores)
 
+    def pruned(self) -> list[str]:
+        """The names of the services that the request removes."""
+        return [name for name in self.orphans() if self.removes(name)]
+
     def own_workload(self, name: str) -> SpecDocument | None:
         """The stack's workload of this name, unless it is being deleted."""
         found = self.stored.get(name)

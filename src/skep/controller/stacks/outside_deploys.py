@@ -1,0 +1,94 @@
+"""Turns another tool's deploy into a revision of the stack, so that a rollback can return to it."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+from skep.controller.services import without_drains
+from skep.controller.stacks.history import current_deploy, stack_of, successful, summary
+from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.workloads import workloads_of
+from skep.model.engine import PinnedImage, Service
+from skep.model.json import JsonObject, object_at
+from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
+from skep.model.stack_objects import ClusterObject
+from skep.model.state import Deploy, Revision, ServiceImage
+from skep.model.views import ServicePlanView, StackPlanView
+from skep.planner.service_spec import UID_LABEL, image_of
+from skep.planner.stack_objects import external, references
+from skep.planner.stack_service import OLDEST_API, body_of, is_job, live_image, origin_of, service_change
+from skep.specs.canonical import to_json
+
+_FINISHED_UPDATES = ("", "completed", "rollback_completed")
+
+
+def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | None:
+    """The last successful deploy, with the changes that another tool has made to its services since.
+
+    Returns None if nothing differs, or if that tool's rollout has not completed. `taken_over` names the workloads that
+    report another tool's deploy. A job's labels do not show one.
+    """
+    before = survey.before
+    if before is None or before.removed or before.fault:
+        return None
+    last = before.history[0] if current_deploy(before).succeeded else next(iter(successful(before)), None)
+    if last is None or last.deploy is None:
+        return None
+    stack, foreign = stack_of(last.spec), _foreign_services(survey, taken_over)
+    networks = {one.name: one.id for one in survey.inventory.objects.values() if one.kind == "network"}
+    images = {one.service: one for one in last.deploy.images}
+    services, changes = [], []
+    for workload in workloads_of(stack, survey.cluster.name):
+        name, body = origin_of(workload).service, origin_of(workload).body
+        if live := foreign.get(workload.name):
+            pin = PinnedImage(images[name].image, images[name].platforms) if name in images else None
+            if undone := service_change(live, workload, networks, api_version=OLDEST_API, image=pin).fields:
+                fields = tuple(replace(one, old=one.new, new=one.old) for one in undone)
+                changes.append(ServicePlanView(live.name, "configured", fields))
+            body, image = body_of(live.spec, networks), live_image(live.spec)
+            images[name] = ServiceImage(name, image_of(body), image.reference, platforms=image.platforms)
+        services.append(StackService(name, body))
+    if not changes or any(foreign[one.name].update_state not in _FINISHED_UPDATES for one in changes):
+        return None
+    described = tuple(summary(stack.name, StackPlanView(tuple(changes))))
+    return Revision(
+        before.generation + 1,
+        who="unknown",
+        when_s=max(before.history[0].when_s, *(foreign[one.name].update_began_s for one in changes)),
+        spec=to_json(replace(stack, contents=_contents(survey, stack.contents, services))),
+        why="deployed outside skep",
+        deploy=Deploy(succeeded=True, images=tuple(images.values()), changes=described),
+    )
+
+
+def _foreign_services(survey: Survey, taken_over: Collection[str]) -> Mapping[str, Service]:
+    return {
+        name: without_drains(live)
+        for name, live in survey.services.items()
+        if live.labels.get(NAMESPACE_LABEL) == survey.spec.name
+        and (name in taken_over if is_job(live.spec) else UID_LABEL not in live.labels)
+    }
+
+
+def _contents(survey: Survey, last: StackContents, services: Sequence[StackService]) -> StackContents:
+    """Declare the stack's objects that the services use, under their names on the cluster."""
+    used = {ref for service in services for ref in references(service.body)} - external(last)
+    own = [one for ref, one in sorted(survey.inventory.objects.items()) if ref in used and survey.inventory.owns(one)]
+    networks = {one.name: _network_body(one) for one in own if one.kind == "network"}
+    networks |= {str(body["Name"]): body for body in last.networks}
+    return StackContents(
+        services=tuple(services),
+        networks=tuple(networks[name] for name in sorted(networks)),
+        configs=tuple(_data(one) for one in own if one.kind == "config"),
+        secrets=tuple(_data(one) for one in own if one.kind == "secret"),
+    )
+
+
+def _data(found: ClusterObject) -> StackData:
+    return StackData(found.name, {"Name": found.name, "Labels": dict(found.labels)}, deployed_as=found.name)
+
+
+def _network_body(found: ClusterObject) -> JsonObject:
+    """The request that would create the network again. The Swarm assigns new VXLAN IDs."""
+    settings = {key: found.spec[key] for key in ("Driver", "Internal", "Attachable", "IPAM") if found.spec.get(key)}
+    options = {key: value for key, value in object_at(found.spec, "Options").items() if "vxlanid" not in key}
+    return {"Name": found.name, "Labels": dict(found.labels), "Options": options, **settings}
