@@ -24,6 +24,7 @@ from skep.api.control_plane_api import Info
 from skep.api.routes import create_api
 from skep.api.server import ApiServer
 from skep.api.tls import Certificates, ServerFiles, TlsServer
+from skep.api.web_server import WebServer
 from skep.clock import SystemClock
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
@@ -186,14 +187,17 @@ def _certificates(settings: Settings) -> Certificates | None:
 async def _serve_api(
     settings: Settings, daemon: Daemon, certificates: Certificates | None, stop: asyncio.Event
 ) -> None:
-    """Serves the API until `stop`: on the socket and, if configured, on loopback HTTP and TLS."""
-    api = create_api(daemon)
+    """Serves the API until `stop`: on the socket and, if configured, for the web page, on plain HTTP and on TLS."""
+    web = None if settings.web_listen == "off" else WebServer(settings.web_listen, settings.state_dir)
+    api = create_api(daemon, web)
     async with asyncio.TaskGroup() as group:
         group.create_task(ApiServer(settings.socket, api).serve(stop), name="api")
         if settings.insecure_http:
             group.create_task(LoopbackServer(settings.insecure_http, api).serve(stop), name="insecure http")
         if certificates:
             group.create_task(TlsServer(settings.tls_listen, api, certificates).serve(stop), name="tls")
+        if web:  # last, so that it cannot take the port of another listener
+            group.create_task(web.serve(api, stop), name="web")
 
 
 async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) -> Daemon:

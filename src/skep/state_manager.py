@@ -76,6 +76,7 @@ def settings_of(flags: Flags, env: Mapping[str, str]) -> Settings:
     given = {"clusters": f"{CLUSTER}={flags.swarm_manager}", "tls_listen": flags.addr}
     served = {"tls_cert": flags.tls.cert, "tls_key": flags.tls.key, "tls_client_ca": flags.tls.ca}
     settings = load(given | served, env)
+    settings = replace(settings, web_listen=settings.web_listen or "off")  # the original opens only --addr
     if not flags.swarm_manager.startswith(("tcp://", "https://")):
         return settings
     files = TlsFiles(settings.tls_client_ca, settings.tls_cert, settings.tls_key, flags.tls.verify)

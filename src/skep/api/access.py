@@ -29,15 +29,20 @@ _OWN = (b"none", b"same-origin")
 """The user typed the address, or the page came from this server."""
 
 
-def foreign_page(headers: Sequence[tuple[bytes, bytes]]) -> str:
+def foreign_page(headers: Sequence[tuple[bytes, bytes]], scheme: bytes = b"https") -> str:
     """An error message for a cross-site request, otherwise an empty string. Such a request would use the browser's
     client certificate. Header names must be lower case."""
     sent = dict(headers)
     site, origin = sent.get(FETCH_SITE), sent.get(ORIGIN)
-    if site in _OWN or (site is None and origin in (None, b"https://" + sent.get(b"host", b""))):
+    if site in _OWN or (site is None and origin in (None, scheme + b"://" + sent.get(b"host", b""))):
         return ""
     header = ORIGIN if site is None else FETCH_SITE
     return f"cross-site requests are not allowed: the header {header.decode()} shows that another site sent this one"
+
+
+def opens_page(method: str, path: str, headers: Sequence[tuple[bytes, bytes]]) -> bool:
+    """Whether a browser is following a link to the web page. The site with the link cannot read the response."""
+    return method == "GET" and path == "/" and (b"sec-fetch-dest", b"document") in headers
 
 
 # --- Plain HTTP on loopback: open to local users, closed to web pages
@@ -115,6 +120,7 @@ VIEWER_ROUTES = (
     "GET /metrics",
     "GET /status",
     "GET /v1/openapi.json",
+    "GET /v1/session",
     "GET /v1/status",
     "GET /v1/overview",
     "GET /v1/overview/stream",
@@ -171,12 +177,13 @@ class TlsPeer:
         """The reason why this client may not use the route, or an empty string."""
         if self.role is Role.NONE:
             return f"{self.bounds()}: it needs skep:admin or skep:viewer"
-        if self.role is Role.VIEWER and not _is_for_viewers(method, path):
+        if self.role is Role.VIEWER and not is_for_viewers(method, path):
             return f"{self.bounds()}: {'this route' if method in ('GET', WEBSOCKET) else method} requires skep:admin"
         return ""
 
 
-def _is_for_viewers(method: str, path: str) -> bool:
+def is_for_viewers(method: str, path: str) -> bool:
+    """Whether a viewer may use the route."""
     return _viewer_pattern().fullmatch(f"{'GET' if method == 'HEAD' else method} {path}") is not None
 
 

@@ -180,6 +180,7 @@ Responses = dict[int | str, dict[str, Any]]
 
 _WORDS = {
     400: "Malformed HTTP request",
+    401: "On the port of the web page: the key is missing, invalid or for another user",
     403: "The request comes from a web page, names another host, or is not allowed for the certificate's role",
     404: "The object does not exist",
     405: "The path does not support that method",

@@ -38,6 +38,8 @@ from skep.api.schemas import (
     answers,
 )
 from skep.api.server import BodyLimit
+from skep.api.session import session_router
+from skep.api.web_server import WebServer
 from skep.model.errors import Fault, InvalidError, NotReadyError
 from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind
@@ -263,7 +265,7 @@ class _Application(FastAPI):
             self.add_stack_routes = None
 
 
-def create_api(front: ControlPlaneApi) -> FastAPI:
+def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
     """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
     app = _Application(
         title="skep",
@@ -284,6 +286,7 @@ def create_api(front: ControlPlaneApi) -> FastAPI:
     app.include_router(stream_router(front), prefix="/v1")
     app.include_router(logs_router(front), prefix="/v1")
     app.include_router(overview_router(front), prefix="/v1")
+    app.include_router(session_router(front, web), prefix="/v1")
     for kind in (Kind.GROUP, Kind.WORKLOAD):
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])

@@ -106,6 +106,15 @@ class DeleteBody(Body):
     if_generation: IfGeneration = None
 
 
+class LinkBody(Body):
+    """role: the link's permissions. uid: the local user who may use it, besides root and the server's user; null for
+    every user. rotate: first revoke all earlier links."""
+
+    role: Literal["admin", "viewer"]
+    uid: Annotated[int, Field(ge=0, le=2**32 - 2), BeforeValidator(_whole)] | None = None
+    rotate: bool = False
+
+
 class ScaleBody(Body):
     """count: the desired number of members. why and ifGeneration work as in apply."""
 

@@ -317,7 +317,7 @@ class PeerProtocol(LimitedProtocol):
         connection = transport.get_extra_info("socket")
         _enlarge_send_buffer(connection)
         _, uid = peer_of(connection)
-        self.app_state = {**self.app_state, "peer": user(uid), "may_change": True}
+        self.app_state = {**self.app_state, "peer": user(uid), "may_change": True, "on_unix_socket": True}
 
 
 def _enlarge_send_buffer(connection: socket.socket) -> None:

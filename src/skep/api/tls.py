@@ -18,9 +18,10 @@ from weakref import WeakSet
 import structlog
 from starlette.types import ASGIApp
 
-from skep.api.access import Role, RoleGuard, foreign_page, tls_peer
+from skep.api.access import Role, RoleGuard, foreign_page, opens_page, tls_peer
 from skep.api.errors import Problem
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
+from skep.api.web_files import WebFiles
 from skep.files import Stamps, stamps, unreadable
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import listen_address
@@ -325,7 +326,8 @@ class TlsProtocol(LimitedProtocol):
         if not self.is_trusted():
             self._disconnect()
             return
-        if page := foreign_page(self.headers):
+        method, path = self.parser.get_method().decode(), self.url.partition(b"?")[0].decode("latin-1")
+        if (page := foreign_page(self.headers)) and not opens_page(method, path, self.headers):
             self.tell(f"{self.tls_peer.name}: {page}")
             self.scope["state"]["refused"] = (403, Problem(page, "Forbidden"))
         super().on_headers_complete()
@@ -344,7 +346,7 @@ class TlsProtocol(LimitedProtocol):
 
 
 class TlsServer:
-    """Serves the application over TLS on HOST:PORT. `port` is 0 until the server listens."""
+    """Serves the API and the web page over TLS on HOST:PORT. `port` is 0 until the server listens."""
 
     def __init__(
         self,
@@ -365,7 +367,8 @@ class TlsServer:
         with listen_tcp(self._host, self._wanted, FLAG) as listener:
             self.port = listener.getsockname()[1]
             log.info("serving HTTPS", address=shown_address(self._host, self.port))
-            await serve_on(listener, RoleGuard(self._app), TlsProtocol, self._patience, stop, self._door.admit)
+            app = WebFiles(RoleGuard(self._app))
+            await serve_on(listener, app, TlsProtocol, self._patience, stop, self._door.admit)
 
 
 class TlsAcceptor:

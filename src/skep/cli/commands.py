@@ -514,6 +514,20 @@ COMMANDS = (
     Command("status", "status:status", OUTPUT_WIDE),
     Command("top", "top.command:top", ONCE, OUTPUT),
     Command(
+        "open",
+        "web:open_page",
+        Parameter("viewer", "--viewer", switch=True, help="Create a read-only link."),
+        Parameter(
+            "user",
+            "--user",
+            metavar="USER",
+            help="Local user who may use the link, or `any`. [default: you; with --viewer, any]",
+        ),
+        Parameter("rotate", "--rotate", switch=True, help="Revoke all earlier links and disconnect their pages."),
+        Parameter("print_only", "--print", switch=True, help="Only print the link."),
+        OUTPUT,
+    ),
+    Command(
         "wait",
         "wait:wait",
         Parameter("keys", metavar="KEY…", many=True, completes="key", unless="names"),

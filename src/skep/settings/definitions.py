@@ -119,6 +119,13 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         in_file="[clusters.NAME]",
     ),
     _setting(
+        "web_listen",
+        "",
+        "HOST:PORT",
+        "Loopback address of the web page, or `off`. If the port is 0 or in use, skep selects a free one.",
+        shown="127.0.0.1:7537",
+    ),
+    _setting(
         "insecure_http",
         "",
         "HOST:PORT",
@@ -264,7 +271,7 @@ class NodeEndpoint:
 @dataclass(frozen=True, slots=True)
 class Settings:
     """The settings of `skep serve` (docs/settings.md). An empty `engine` or `node_image` is detected automatically.
-    An empty listen address disables that listener."""
+    An empty `web_listen` selects the default address. Any other empty listen address disables that listener."""
 
     state_dir: Path
     config: Path
@@ -274,6 +281,7 @@ class Settings:
     clusters: tuple[StaticCluster, ...]
     cluster_tls: tuple[ClusterTls, ...]
     node_endpoint: tuple[NodeEndpoint, ...]
+    web_listen: str
     insecure_http: str
     tls_listen: str
     tls_cert: str

@@ -292,6 +292,12 @@ def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) ->
     for name, address_of in ways:
         if values[name] and (message := address_fault(str(values[name]), address_of)):
             yield fault_at(given, name, message)
+    if values["web_listen"] not in ("", "off"):
+        try:
+            loopback_address(str(values["web_listen"]))
+        except ValueError:
+            message = "must be `off` or a loopback address, such as 127.0.0.1:7537; for other hosts, use tls_listen"
+            yield fault_at(given, "web_listen", message)
     missing = [name for name in TLS_FILES if not values[name]]
     if values["tls_listen"] and missing:
         yield fault_at(given, "tls_listen", f"needs {', '.join(missing)}: create the files with `skep certs`")

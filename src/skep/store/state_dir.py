@@ -29,11 +29,16 @@ PRIVATE = 0o077
 
 OTHERS_WRITE = 0o022
 
-OURS = frozenset({"certs", "engine", "instances", "lock", "m", "secret.key", "skep.log", "skep.sock", "skep.toml"})
+_WEB = ("web-key.json", "web-open.html")
+"""The secret of the web page's keys, and the link that `skep open` passes to a browser."""
+
+OURS = frozenset(
+    {"certs", "engine", "instances", "lock", "m", "secret.key", "skep.log", "skep.sock", "skep.toml", *_WEB}
+)
 """The entries of a dedicated state directory, besides the store and temporary files."""
 
-_INNER = ("m", "m/*", "secret.key")
-"""Sockets of machines' engines, their tags, and the key of earlier releases."""
+_INNER = ("m", "m/*", "secret.key", *_WEB)
+"""Sockets of machines' engines, their tags, the key of earlier releases, and the web page's keys."""
 
 _KEYS = ("certs/ca-key.pem", "certs/*/key.pem", "instances")
 """Private keys, and machines of the file plugin with their Init. A key may have been given to another user."""

@@ -1,0 +1,57 @@
+"""The routes that describe the client's session and create links to the web page."""
+
+import socket
+from dataclasses import dataclass
+from typing import Literal
+
+from fastapi import APIRouter, Request
+
+from skep.api.access import Role
+from skep.api.control_plane_api import ControlPlaneApi, may_change, who
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.schemas import LinkBody, StrictRoute, answer
+from skep.api.web_server import FLAG, WebServer
+from skep.model.errors import RefusedError
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    """The client's name in events and its role, and the server's host name, controller name and version."""
+
+    name: str
+    role: Literal["admin", "viewer"]
+    hostname: str
+    controller: str
+    version: str
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """A link to the web page. The URL contains the key."""
+
+    url: str
+    role: Literal["admin", "viewer"]
+
+
+def session_router(front: ControlPlaneApi, web: WebServer | None) -> APIRouter:
+    """GET /v1/session and POST /v1/web/link. `web` is None if the page's listener is turned off."""
+    router = APIRouter(tags=["web"], route_class=StrictRoute, responses=COMMON_ERRORS)
+
+    @router.get("/session", response_model=answer(Session), operation_id="session", responses=problems(401))
+    async def session(request: Request) -> Session:
+        """Describe the client and the server."""
+        info, hostname = front.info(), socket.gethostname()
+        return Session(
+            who(request), "admin" if may_change(request) else "viewer", hostname, info.controller, info.version
+        )
+
+    @router.post("/web/link", response_model=answer(Link), operation_id="web_link", responses=problems(409, 415))
+    async def link(body: LinkBody, request: Request) -> Link:
+        """Create a link to the web page. Works only on the Unix socket, so that no client can prolong its access."""
+        if not getattr(request.state, "on_unix_socket", False):
+            raise RefusedError("links are available only on the Unix socket: run `skep open` on the server")
+        if web is None:
+            raise RefusedError(f"the web page is turned off: set {FLAG} or SKEP_WEB_LISTEN, and restart the server")
+        return Link(web.link(Role(body.role), body.uid, rotate=body.rotate), body.role)
+
+    return router

@@ -1,0 +1,92 @@
+"""Serves the files of the web page, and adds the response headers that browsers need."""
+
+import hashlib
+import re
+from pathlib import Path
+
+from starlette.datastructures import Headers, MutableHeaders
+from starlette.responses import Response
+from starlette.types import ASGIApp, Message, Receive, Scope, Send
+
+from skep.api.errors import Problem, problem_response
+
+DIRECTORY = Path(__file__).parents[1] / "web"
+
+MEDIA_TYPES = {
+    ".html": "text/html",
+    ".js": "text/javascript",
+    ".css": "text/css",
+    ".json": "application/json",
+    ".svg": "image/svg+xml",
+    ".png": "image/png",
+}
+"""The `mimetypes` module depends on the host's configuration, and browsers reject a module with a wrong type."""
+
+SECURITY_HEADERS = {
+    "content-security-policy": (
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
+        "form-action 'none'; base-uri 'none'; frame-ancestors 'none'"
+    ),
+    "cross-origin-opener-policy": "same-origin",
+    "cross-origin-resource-policy": "same-origin",
+    "referrer-policy": "same-origin",
+    "x-content-type-options": "nosniff",
+}
+
+SUBPROTOCOL = "skep"
+"""A browser that offers subprotocols requires the server to select one."""
+
+_FILE_PATH = re.compile(r"/web/((?:[\w-]+/)*[\w-]+(\.\w+))", re.ASCII)
+
+
+def is_file_request(scope: Scope) -> bool:
+    """Whether the request is for a file of the page. These files are the same everywhere and contain no data."""
+    return scope["type"] == "http" and (scope["path"] == "/" or scope["path"].startswith("/web/"))
+
+
+class WebFiles:
+    """Serves `/` and `/web/`, and passes other requests to the API."""
+
+    def __init__(self, api: ASGIApp) -> None:
+        self._api = api
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async def send_to_browser(message: Message) -> None:
+            if message["type"] == "http.response.start":
+                headers = MutableHeaders(scope=message)
+                headers.update(SECURITY_HEADERS)
+                headers.setdefault("cache-control", "no-store")
+            elif message["type"] == "websocket.accept" and SUBPROTOCOL in scope["subprotocols"]:
+                message["subprotocol"] = SUBPROTOCOL
+            await send(message)
+
+        if is_file_request(scope):
+            await _file_response(scope)(scope, receive, send_to_browser)
+        else:
+            await self._api(scope, receive, send_to_browser if scope["path"].startswith("/v1/") else send)
+
+
+def _file_response(scope: Scope) -> Response:
+    """The ETag is a hash of the content. Starlette's StaticFiles uses size and time, which an upgrade may keep."""
+    if scope["method"] not in ("GET", "HEAD"):
+        problem = Problem("the files of the web page support only GET and HEAD", "MethodNotAllowed")
+        return problem_response(405, problem, {"allow": "GET, HEAD"})
+    file = _read("/web/index.html" if scope["path"] == "/" else scope["path"])
+    if file is None:
+        return problem_response(404, Problem("the web page has no such file", "NotFound"))
+    content, media_type = file
+    headers = {"etag": f'"{hashlib.sha256(content).hexdigest()[:32]}"', "cache-control": "no-cache"}
+    if headers["etag"] in Headers(scope=scope).get("if-none-match", ""):
+        return Response(status_code=304, headers=headers)
+    return Response(content, headers=headers, media_type=media_type)
+
+
+def _read(path: str) -> tuple[bytes, str] | None:
+    """The content and media type. The files are small, so a thread would take longer than the read."""
+    match = _FILE_PATH.fullmatch(path)
+    if match is None or match[2] not in MEDIA_TYPES:
+        return None
+    try:
+        return (DIRECTORY / match[1]).read_bytes(), MEDIA_TYPES[match[2]]
+    except OSError:
+        return None

@@ -1,0 +1,92 @@
+"""`skep open`: prints a link to the web page and opens it in a browser."""
+
+import os
+import pwd
+import sys
+from contextlib import suppress
+
+from skep.cli.client import Client
+from skep.cli.output import Failure, Refusal, emit, flush
+
+REDIRECT_FILE = "web-open.html"
+
+_NO_UID = 2**32 - 1
+"""The login UID of a process outside a login session."""
+
+
+def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, print_only: bool, form: str) -> None:
+    """Open the web page in a browser, and print its link.
+
+    The link contains a key, so treat it like a password. It stays valid across restarts, until you pass --rotate.
+    A link with full access works only for your user on this host, also through `ssh -L`.
+
+    \b
+    Examples:
+      skep open
+      skep open --viewer --print
+      skep open --rotate
+    """
+    uid = _uid_of(user) if user else None if viewer else _login_uid()
+    try:
+        link = client.post("/v1/web/link", {"role": "viewer" if viewer else "admin", "uid": uid, "rotate": rotate})
+    except Refusal as error:
+        if error.status == 404:
+            raise Failure("the running server is too old for the web page: restart `skep serve`") from error
+        raise
+    emit(link, form, lambda: [link["url"]])
+    flush()
+    if rotate:
+        sys.stderr.write("All earlier links are revoked.\n")
+    if not print_only and form == "table" and not _open_browser(link["url"], str(client.path)):
+        sys.stderr.write(_tunnel_hint(link["url"], _login_uid() if uid is None else uid))
+
+
+def _uid_of(user: str) -> int | None:
+    if user == "any":
+        return None
+    if user.isascii() and user.isdigit():
+        return int(user)
+    try:
+        return pwd.getpwnam(user).pw_uid
+    except KeyError:
+        raise Failure(f"this host has no user {user!r}: pass a user name, a user ID or `any` to --user") from None
+
+
+def _login_uid() -> int:
+    """The user who logged in, before any sudo or su. The browser or SSH tunnel runs as this user."""
+    with suppress(OSError, ValueError), open("/proc/self/loginuid", "rb") as file:  # noqa: PTH123 - slow to import
+        if (uid := int(file.read())) != _NO_UID:
+            return uid
+    sudo_uid = os.environ.get("SUDO_UID", "")
+    return int(sudo_uid) if sudo_uid.isdecimal() else os.getuid()
+
+
+def _open_browser(url: str, socket_path: str) -> bool:
+    """Pass the link in a private file, because every user can read the arguments of a process."""
+    has_desktop = any(map(os.environ.get, ("DISPLAY", "WAYLAND_DISPLAY"))) and "SUDO_UID" not in os.environ
+    if not has_desktop and not os.environ.get("BROWSER"):
+        return False
+    import html  # noqa: PLC0415 - slow to import
+    import tempfile  # noqa: PLC0415
+    import webbrowser  # noqa: PLC0415
+    from pathlib import Path  # noqa: PLC0415
+
+    path = Path(socket_path).absolute().with_name(REDIRECT_FILE)
+    page = f'<!doctype html><title>skep</title><meta http-equiv="refresh" content="0;url={html.escape(url)}">\n'
+    os.environ.pop("TERM", None)  # excludes text browsers, which cannot run the page
+    try:
+        with tempfile.NamedTemporaryFile("w", dir=path.parent, prefix=".", delete=False) as file:  # mode 0600
+            file.write(page)
+        Path(file.name).replace(path)
+        return webbrowser.open(path.as_uri())
+    except (OSError, ValueError, webbrowser.Error):
+        return False
+
+
+def _tunnel_hint(url: str, uid: int) -> str:
+    address = url.split("/")[2]
+    local = address.removeprefix("127.0.0.1:")
+    host = os.uname().nodename
+    with suppress(KeyError):
+        host = f"{pwd.getpwuid(uid).pw_name}@{host}"
+    return f"Open this link in a browser. On another computer, first run:\n  ssh -N -L {local}:{address} {host}\n"
