@@ -14,7 +14,7 @@ IMAGES = (
     *("shop/frontend:5.1", "shop/api:2.3", "shop/api:2.4", "shop/db:16", "shop/search:8.1", "shop/mailer:1.2"),
     *("ops/agent:1.8", "ops/metrics:3.2", "ops/proxy:3.0", "ops/proxy:3.1"),
 )
-PROXY = "{Name: proxy, Image: 'ops/proxy:VERSION', Count: 3, Updating: {Delay: 2h}}"
+PROXY = "{Name: proxy, Image: 'ops/proxy:VERSION', Count: 3, Updating: {Delay: 2h, ProgressDeadline: 8h}}"
 MAILER = "{Name: mailer, Image: 'shop/mailer:1.2', Count: 2}"
 SEARCH = "{Name: search, Image: 'shop/search:8.1', Count: 1, Constraints: ['node.labels.disk==ssd']}"
 

@@ -19,7 +19,7 @@ from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from skep.plugins.registry import PluginRegistry
-from skep.ports import FlavorPlugin, InstancePlugin
+from skep.ports import Engines, FlavorPlugin, InstancePlugin
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
 from tests.fakes.kernel import Faults
@@ -84,6 +84,7 @@ class Simulation:
     overview: bool = False
     more: dict[str, InstancePlugin] = field(default_factory=dict)
     plugins: PluginRegistry = field(default_factory=lambda: PluginRegistry({}, {}))
+    make_engines: Callable[[World, Gate], Engines] = GatedEngines
 
     def begin(self, crash_at: int = 0) -> Life:
         """A new controller process; it takes over the term of any other one."""
@@ -92,7 +93,7 @@ class Simulation:
 
     def _build(self, gate: Gate) -> ControlPlane:
         wakeups, store, clock = Wakeups(), GatedStore(self.store, gate), GatedClock(self.clock, gate)
-        engines, machines = GatedEngines(self.world, gate), gated_instances(self.world, gate)
+        engines, machines = self.make_engines(self.world, gate), gated_instances(self.world, gate)
         static = StaticClusters(self.static, engines, clock, wakeups.cluster_changed)
         clusters = ClusterRegistry(store, engines, self.clock, wakeups.cluster_changed, static)
         flavors: dict[str, FlavorPlugin] = {

@@ -1,0 +1,49 @@
+"""Simulated engines whose containers have logs and shells."""
+
+from collections.abc import AsyncGenerator, Callable
+
+from skep.controller.node_engines import Replica
+from skep.model.exec import ExecRequest
+from skep.model.logs import SECOND_NS, LogLine, LogOptions
+from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
+from tests.fakes.process import EchoProcess
+from tests.sim.container_hosts import AloneEngine
+from tests.sim.world import World
+
+FIRST_LINE = "listening on :8080"
+
+
+class ConsoleEngines:
+    """Implements ports.Engines. `processes` lists every exec, and `make_process` creates the next one."""
+
+    def __init__(self, world: World) -> None:
+        self.world, self.logs = world, LogCluster()
+        self.processes: list[EchoProcess] = []
+        self.make_process: Callable[[ExecRequest], EchoProcess] = EchoProcess
+
+    def engine(self, endpoint: str) -> "ConsoleEngine":
+        return ConsoleEngine(self, endpoint)
+
+    def log_of(self, container: str) -> LoggingContainer:
+        """Each log starts with FIRST_LINE."""
+        if container not in self.logs.containers:
+            self.logs.containers[container] = LoggingContainer(Replica("", "", container, "running", "", 0))
+            self.write(container, FIRST_LINE)
+        return self.logs.containers[container]
+
+    def write(self, container: str, text: str, stderr: bool = False) -> None:
+        self.log_of(container).write(text, self.world.kernel.clock.wall_s() - EPOCH_NS / SECOND_NS, stderr)
+
+
+class ConsoleEngine(AloneEngine):
+    def __init__(self, engines: ConsoleEngines, endpoint: str) -> None:
+        super().__init__(engines.world, endpoint)
+        self._engines = engines
+
+    def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
+        self._engines.log_of(id)
+        return self._engines.logs.logs(id, options)
+
+    def exec(self, container: str, request: ExecRequest) -> EchoProcess:
+        self._engines.processes.append(self._engines.make_process(request))
+        return self._engines.processes[-1]
