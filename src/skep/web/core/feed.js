@@ -1,0 +1,199 @@
+// Keeps the store current.
+//
+// Browsers allow six connections to a server, for all tabs together. So only one tab, the leader, follows the streams,
+// and broadcasts their messages. A tab that has missed a message catches up with a short request of its own.
+// A tab takes the lead when it becomes visible, when the leader closes, or when the leader falls silent.
+
+import { ApiError, get, stream } from './api.js';
+import { store } from './store.js';
+import { now, setClock } from './time.js';
+
+/** @import { StreamEvent } from './api.js' */
+/** @import { Event } from './schema.js' */
+/** @import { Update } from './store.js' */
+/**
+ * @typedef {{type: 'update', since: string, update: Update} | {type: 'heartbeat', version: string}
+ *   | {type: 'event', event: Event} | {type: 'gap'} | {type: 'offline'}} Message
+ */
+
+const CHANNEL = 'skep.feed';
+/** The overview's stream has a heartbeat every 5 s. */
+const SILENCE_SECONDS = 12;
+const LEADER_SILENCE_MS = 15_000;
+
+export class Feed {
+  #channel = new BroadcastChannel(CHANNEL);
+  /** Aborts when this tab stops leading, or stops waiting for the lead. */
+  #term = new AbortController();
+  #stopped = new AbortController();
+  #leaderTimeout = 0;
+  #leaderVersion = '';
+  #onRefused;
+  #catchUp = oneAtATime(() => this.#fetchChanges());
+  #reloadEvents = oneAtATime(() => this.#fetchEvents());
+
+  /** @param {(error: ApiError) => void} onRefused Called if the server withdraws access. The feed has then stopped. */
+  constructor(onRefused) {
+    this.#onRefused = onRefused;
+  }
+
+  /** Follow the changes after the store's version. */
+  start() {
+    const { signal } = this.#stopped;
+    this.#channel.onmessage = ({ data }) => this.#receive(data);
+    document.addEventListener('visibilitychange', () => document.hidden || this.#requestLead(true), { signal });
+    this.#watchLeader();
+    this.#reloadEvents();
+    this.#requestLead(!document.hidden);
+  }
+
+  /** @param {boolean} steal Take the lead at once, instead of waiting for it. */
+  async #requestLead(steal) {
+    this.#term.abort();
+    const { signal } = (this.#term = new AbortController());
+    try {
+      await navigator.locks.request(CHANNEL, steal ? { steal } : { signal }, () => this.#lead(signal));
+    } catch (error) {
+      if (signal.aborted) return;
+      const wasStolen = error instanceof DOMException && error.name === 'AbortError';
+      if (wasStolen) this.#requestLead(false);
+      else this.#lead(signal); // a browser that blocks storage also blocks locks
+    }
+  }
+
+  /** @param {AbortSignal} signal */
+  async #lead(signal) {
+    try {
+      await Promise.all([this.#followOverview(signal), this.#followEvents(signal)]);
+    } catch (error) {
+      this.#handleError(error);
+    }
+  }
+
+  /** @param {AbortSignal} signal */
+  #followOverview(signal) {
+    let { version } = store;
+    /** @param {StreamEvent} event */
+    const onEvent = ({ id, data }) => {
+      this.#broadcast({ type: 'update', since: version, update: /** @type {Update} */ (data) });
+      version = id;
+    };
+    return stream('/v1/overview/stream', onEvent, signal, {
+      lastEventId: version,
+      silenceSeconds: SILENCE_SECONDS,
+      onHeartbeat: () => this.#broadcast({ type: 'heartbeat', version }),
+      onError: () => this.#broadcast({ type: 'offline' }),
+    });
+  }
+
+  /** @param {AbortSignal} signal */
+  async #followEvents(signal) {
+    if (!store.events.length) await this.#reloadEvents();
+    /** @param {StreamEvent} event */
+    const onEvent = ({ type, data }) =>
+      this.#broadcast(type === 'gap' ? { type } : { type: 'event', event: /** @type {Event} */ (data) });
+    await stream(() => `/v1/events/stream?since=${lastEventNumber()}`, onEvent, signal);
+  }
+
+  /** @param {Message} message */
+  #broadcast(message) {
+    this.#channel.postMessage(message);
+    this.#receive(message);
+  }
+
+  /** @param {Message} message */
+  #receive(message) {
+    this.#watchLeader();
+    switch (message.type) {
+      case 'update':
+        if (message.since === store.version) applyUpdate(message.update);
+        return this.#checkVersion(message.update.version);
+      case 'heartbeat':
+        return this.#checkVersion(message.version);
+      case 'event':
+        if (message.event.seq === lastEventNumber() + 1) store.addEvents([message.event]);
+        else if (message.event.seq > lastEventNumber()) this.#reloadEvents();
+        return;
+      case 'gap':
+        return this.#reloadEvents();
+      case 'offline':
+        return store.setOnline(false);
+    }
+  }
+
+  #watchLeader() {
+    clearTimeout(this.#leaderTimeout);
+    this.#leaderTimeout = setTimeout(() => this.#requestLead(true), LEADER_SILENCE_MS);
+  }
+
+  /** @param {string} leaderVersion */
+  #checkVersion(leaderVersion) {
+    this.#leaderVersion = leaderVersion;
+    if (leaderVersion === store.version) markCurrent();
+    else this.#catchUp();
+  }
+
+  /** Read only the first message of a stream: the changes since this tab's version. */
+  async #fetchChanges() {
+    const { version } = store;
+    if (version === this.#leaderVersion) return;
+    const done = new AbortController();
+    /** @param {StreamEvent} event */
+    const onEvent = ({ data }) => {
+      if (version === store.version) applyUpdate(/** @type {Update} */ (data));
+      done.abort();
+    };
+    const options = { lastEventId: version, silenceSeconds: SILENCE_SECONDS, onError: () => done.abort() };
+    await stream('/v1/overview/stream', onEvent, done.signal, options).catch((error) => this.#handleError(error));
+  }
+
+  async #fetchEvents() {
+    try {
+      store.addEvents(/** @type {Event[]} */ (await get('/v1/events')), []);
+    } catch (error) {
+      this.#handleError(error);
+    }
+  }
+
+  /** Temporary errors are ignored here, because the overview's stream reports outages. @param {unknown} error */
+  #handleError(error) {
+    if (!(error instanceof ApiError)) return reportError(error);
+    if (error.isTemporary || this.#stopped.signal.aborted) return;
+    this.#stopped.abort();
+    this.#term.abort();
+    this.#channel.close();
+    clearTimeout(this.#leaderTimeout);
+    this.#onRefused(error);
+  }
+}
+
+/** @param {Update} update */
+export function applyUpdate(update) {
+  setClock(update.atSeconds);
+  store.apply(update);
+  markCurrent();
+}
+
+function markCurrent() {
+  store.currentAtSeconds = now();
+  store.setOnline(true);
+}
+
+function lastEventNumber() {
+  return store.events.at(-1)?.seq ?? 0;
+}
+
+/** Calls that arrive while the task runs share one further run. @param {() => Promise<void>} task */
+function oneAtATime(task) {
+  let lastRun = Promise.resolve();
+  let isQueued = false;
+  return () => {
+    if (isQueued) return lastRun;
+    isQueued = true;
+    lastRun = lastRun.then(() => {
+      isQueued = false;
+      return task();
+    });
+    return lastRun;
+  };
+}

@@ -1,0 +1,60 @@
+// Formats and sorts names and numbers.
+
+/** `1 node`, `2 nodes`. @param {number} count @param {string} noun */
+export function counted(count, noun) {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+/** A number with only the decimals that matter: `0.25`, `1.5`, `16`. @param {number} value */
+export function amount(value) {
+  return String(value < 10 ? Number(value.toFixed(value < 1 ? 2 : 1)) : Math.round(value));
+}
+
+/** `512 MiB`. @param {number} size */
+export function bytes(size) {
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
+  const power = Math.min(units.length - 1, Math.floor(Math.log2(size || 1) / 10));
+  return `${amount(size / 1024 ** power)} ${units[power]}`;
+}
+
+/** The tag of an image reference, or the start of its digest if it has no tag. @param {string} image */
+export function imageTag(image) {
+  const [name = '', digest = ''] = image.split(/(?:^|@)sha256:/);
+  return /:([^:/]+)$/.exec(name)?.[1] ?? (digest.slice(0, 12) || (image && 'latest'));
+}
+
+/** Capitalize a sentence, unless its first word is a name such as `web.3`. @param {string} text */
+export function capitalized(text) {
+  return text.replace(/^(?!skep )[a-z](?=[a-z]*[:,]?( |$))/, (letter) => letter.toUpperCase());
+}
+
+/** A sort key that puts `web.2` before `web.10`. Digits inside a hash are not a number. @param {string} name */
+function naturalKey(name) {
+  return name.replace(/(?<![0-9a-f])[0-9]+\b/g, (number) => number.padStart(12, '0'));
+}
+
+/** @param {string} a @param {string} b */
+function compare(a, b) {
+  return a < b ? -1 : Number(a > b);
+}
+
+/** Compare names in natural order. @param {string} a @param {string} b */
+export function byName(a, b) {
+  return compare(naturalKey(a), naturalKey(b));
+}
+
+/**
+ * The items in the natural order of their names.
+ * @template T
+ * @param {Iterable<T>} items
+ * @param {(item: T) => string} nameOf
+ */
+export function sortedBy(items, nameOf) {
+  const keyed = Array.from(items, (item) => ({ item, key: naturalKey(nameOf(item)) }));
+  return keyed.sort((a, b) => compare(a.key, b.key)).map(({ item }) => item);
+}
+
+/** @template T @param {T[]} items @param {(item: T) => number} valueOf */
+export function sum(items, valueOf) {
+  return items.reduce((total, item) => total + valueOf(item), 0);
+}

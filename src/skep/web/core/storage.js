@@ -1,0 +1,22 @@
+// Values that outlast the tab. If the browser blocks its storage, they last until the page is reloaded.
+
+/** @type {Map<string, string>} */
+const unsaved = new Map();
+
+/** @param {string} name */
+export function load(name) {
+  try {
+    return unsaved.get(name) ?? localStorage.getItem(`skep.${name}`) ?? '';
+  } catch {
+    return '';
+  }
+}
+
+/** @param {string} name @param {string} value */
+export function save(name, value) {
+  try {
+    localStorage.setItem(`skep.${name}`, value);
+  } catch {
+    unsaved.set(name, value);
+  }
+}

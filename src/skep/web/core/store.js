@@ -1,0 +1,339 @@
+// The page's copy of the server's overview and events, with indexes. Listeners learn which items have changed.
+
+import { patch } from './dom.js';
+import { sortedBy } from './format.js';
+
+/** @import { Child } from './dom.js' */
+/** @import { Attention, ClusterSummary, Event, GroupSummary, NodeSummary, Overview } from './schema.js' */
+/** @import { ProblemView, ReplicaSummary, ServiceSummary, Session } from './schema.js' */
+/** @typedef {'problems' | 'clusters' | 'groups' | 'nodes' | 'services' | 'replicas'} ListName */
+/** @typedef {Overview & {removed?: Record<ListName, string[]>}} Update A snapshot, or a change if it has `removed`. */
+/** @typedef {ProblemView & {resolvedSeconds?: number}} ListedProblem */
+/**
+ * The IDs of the changed items, and the new events. Services and nodes also count as changed if their replicas or
+ * problems change. If `all` is set, anything may have changed.
+ * @typedef {Record<ListName, Set<string>> & {events: Event[], all: boolean}} Change
+ */
+
+/** @type {Attention[]} Most urgent first. */
+export const ATTENTIONS = ['needs-you', 'under-way', 'on-purpose'];
+const HEALTHY_STATES = new Set(['running', 'old', 'completed']);
+const RESOLVED_MS = 20_000;
+const EVENTS_KEPT = 1000;
+
+/** Sets of items by key. @template T */
+class Index {
+  /** @type {Map<string, Set<T>>} */
+  #sets = new Map();
+
+  /** @param {string} key */
+  get(key) {
+    return [...(this.#sets.get(key) ?? [])];
+  }
+
+  /** @param {string} key */
+  count(key) {
+    return this.#sets.get(key)?.size ?? 0;
+  }
+
+  /** @param {string} key @param {T} item */
+  add(key, item) {
+    const items = this.#sets.get(key);
+    if (items) items.add(item);
+    else this.#sets.set(key, new Set([item]));
+  }
+
+  /** @param {string} key @param {T} item */
+  delete(key, item) {
+    const items = this.#sets.get(key);
+    if (items?.delete(item) && !items.size) this.#sets.delete(key);
+  }
+
+  clear() {
+    this.#sets.clear();
+  }
+}
+
+class Store {
+  /** @type {Map<string, ProblemView>} */
+  problems = new Map();
+  /** @type {Map<string, ListedProblem>} The problems that were resolved a moment ago. */
+  resolved = new Map();
+  /** @type {Map<string, ClusterSummary>} */
+  clusters = new Map();
+  /** @type {Map<string, GroupSummary>} */
+  groups = new Map();
+  /** @type {Map<string, NodeSummary>} */
+  nodes = new Map();
+  /** @type {Map<string, ServiceSummary>} */
+  services = new Map();
+  /** @type {Map<string, ReplicaSummary>} */
+  replicas = new Map();
+  /** @type {Index<ReplicaSummary>} */
+  replicasByService = new Index();
+  /** @type {Index<ReplicaSummary>} Replicas without a node have the empty key. */
+  replicasByNode = new Index();
+  /** @type {Index<ReplicaSummary>} */
+  unhealthyByNode = new Index();
+  /** @type {Event[]} Oldest first. */
+  events = [];
+  /** Set before the first screen is drawn. */
+  session = /** @type {Session} */ ({});
+  version = '';
+  online = true;
+  /** The time at which the data was last known to be current. */
+  currentAtSeconds = 0;
+
+  /** @type {Index<ProblemView>} By `KIND/ID`, most urgent first. */
+  #problemsBySubject = new Index();
+  #listeners = new EventTarget();
+  #change = emptyChange();
+  #hasChange = false;
+  #paused = false;
+
+  /** @param {string} service */
+  replicasOf(service) {
+    return sortedBy(this.replicasByService.get(service), (replica) => replica.id);
+  }
+
+  /** @param {string} node */
+  replicasOn(node) {
+    return sortedBy(this.replicasByNode.get(node), (replica) => replica.id);
+  }
+
+  /** @param {string} stack */
+  servicesOf(stack) {
+    const services = [...this.services.values()].filter((service) => service.stack === stack);
+    return sortedBy(services, (service) => service.id);
+  }
+
+  /** @param {string} group */
+  nodesOf(group) {
+    const nodes = [...this.nodes.values()].filter((node) => node.group === group);
+    return sortedBy(nodes, (node) => node.name);
+  }
+
+  /** An item's own problems and those that affect it, most urgent first. @param {string} kind @param {string} id */
+  problemsOf(kind, id) {
+    return this.#problemsBySubject.get(`${kind}/${id}`);
+  }
+
+  /**
+   * Who acts next on an item. A failing workload does not count against its node.
+   * @param {string} kind
+   * @param {string} id
+   * @returns {Attention | ''}
+   */
+  attentionOf(kind, id) {
+    return this.problemsOf(kind, id).find((problem) => kind !== 'node' || problem.kind !== 'workload')?.attention ?? '';
+  }
+
+  /** Whether the item's cluster cannot be read. @param {{cluster: string}} item */
+  isStale(item) {
+    return this.clusters.get(item.cluster)?.stale ?? false;
+  }
+
+  /** @param {(change: Change) => void} listener @param {AbortSignal} [signal] */
+  subscribe(listener, signal) {
+    /** @param {globalThis.Event} event */
+    const onChange = (event) => listener(/** @type {CustomEvent<Change>} */ (event).detail);
+    this.#listeners.addEventListener('change', onChange, { signal });
+  }
+
+  /** While paused, changes are collected and listeners are not called. @param {boolean} paused */
+  setPaused(paused) {
+    this.#paused = paused;
+    if (this.#hasChange) this.#notify();
+  }
+
+  /** @param {boolean} online */
+  setOnline(online) {
+    if (online === this.online) return;
+    this.online = online;
+    this.#change.all = true;
+    this.#notify();
+  }
+
+  /** @param {Event[]} events @param {Event[]} [earlier] The events to keep. */
+  addEvents(events, earlier = this.events) {
+    this.events = [...earlier, ...events].slice(-EVENTS_KEPT);
+    this.#change.events.push(...events);
+    this.#notify();
+  }
+
+  /** @param {Update} update */
+  apply(update) {
+    const { removed } = update;
+    const change = this.#change;
+    change.all ||= !removed || update.clusters.some(({ id, stale }) => stale !== this.isStale({ cluster: id }));
+    merge(this.clusters, update.clusters, removed?.clusters, change.clusters);
+    merge(this.groups, update.groups, removed?.groups, change.groups);
+    merge(this.nodes, update.nodes, removed?.nodes, change.nodes);
+    merge(this.services, update.services, removed?.services, change.services);
+    this.#applyReplicas(update);
+    this.#applyProblems(update);
+    this.version = update.version;
+    this.#notify();
+  }
+
+  /** @param {Update} update */
+  #applyReplicas({ replicas, removed }) {
+    if (removed) {
+      for (const id of [...removed.replicas, ...replicas.map((replica) => replica.id)]) this.#removeReplica(id);
+      for (const replica of replicas) this.#markChanged(replica);
+    } else {
+      for (const each of [this.replicas, this.replicasByService, this.replicasByNode, this.unhealthyByNode]) each.clear();
+    }
+    for (const replica of replicas) {
+      this.replicas.set(replica.id, replica);
+      this.replicasByService.add(replica.service, replica);
+      this.replicasByNode.add(replica.node, replica);
+      if (!isHealthy(replica)) this.unhealthyByNode.add(replica.node, replica);
+    }
+  }
+
+  /** @param {string} id */
+  #removeReplica(id) {
+    const replica = this.replicas.get(id);
+    if (!replica) return;
+    this.replicas.delete(id);
+    this.replicasByService.delete(replica.service, replica);
+    this.replicasByNode.delete(replica.node, replica);
+    this.unhealthyByNode.delete(replica.node, replica);
+    this.#markChanged(replica);
+  }
+
+  /** @param {ReplicaSummary} replica */
+  #markChanged(replica) {
+    this.#change.replicas.add(replica.id);
+    this.#change.services.add(replica.service);
+    this.#change.nodes.add(replica.node);
+  }
+
+  /** @param {Update} update */
+  #applyProblems({ problems, removed, atSeconds }) {
+    const ids = [...(removed?.problems ?? []), ...problems.map((problem) => problem.id)];
+    if (removed && !ids.length) return;
+    const outdated = ids.flatMap((id) => this.problems.get(id) ?? []);
+    merge(this.problems, problems, removed?.problems, this.#change.problems);
+    const { services, nodes, groups } = this.#change;
+    const changedByKind = new Map(Object.entries({ workload: services, node: nodes, group: groups }));
+    for (const problem of [...outdated, ...problems]) {
+      for (const { kind, id } of this.#subjectsOf(problem)) changedByKind.get(kind)?.add(id);
+      if (!this.problems.has(problem.id) && !this.isStale(problem)) this.#resolve(problem, atSeconds);
+    }
+    this.#problemsBySubject.clear();
+    for (const problem of [...this.problems.values()].sort(byUrgency)) {
+      for (const { kind, id } of this.#subjectsOf(problem)) this.#problemsBySubject.add(`${kind}/${id}`, problem);
+      for (const id of [problem.id, ...this.#coveredBy(problem)]) this.resolved.delete(id);
+    }
+  }
+
+  /** @param {ProblemView} problem */
+  #subjectsOf({ kind, subject, services, nodes }) {
+    const workloads = kind === 'workload' ? [subject, ...services] : services;
+    const groups = kind === 'node' ? [this.nodes.get(subject)?.group ?? ''] : [];
+    return [
+      { kind, id: subject },
+      ...workloads.map((id) => ({ kind: 'workload', id })),
+      ...workloads.map((id) => ({ kind: 'stack', id: this.services.get(id)?.stack ?? '' })),
+      ...nodes.map((id) => ({ kind: 'node', id })),
+      ...groups.map((id) => ({ kind: 'group', id })),
+    ];
+  }
+
+  /** The IDs of the problems that this wider one replaces. They are not resolved. @param {ProblemView} problem */
+  #coveredBy(problem) {
+    if (problem.kind === 'workload') return [];
+    const failed = problem.attention === 'on-purpose' ? [] : problem.nodes;
+    return [
+      ...problem.services.map((id) => `workload/${id}`),
+      ...failed.flatMap((id) => [`node/${id}`, `group/${this.nodes.get(id)?.group}`]),
+    ];
+  }
+
+  /** @param {ProblemView} problem @param {number} resolvedSeconds */
+  #resolve(problem, resolvedSeconds) {
+    const resolved = { ...problem, resolvedSeconds };
+    this.resolved.set(problem.id, resolved);
+    setTimeout(() => {
+      if (this.resolved.get(problem.id) !== resolved) return;
+      this.resolved.delete(problem.id);
+      this.#change.problems.add(problem.id);
+      this.#notify();
+    }, RESOLVED_MS);
+  }
+
+  /** Updates that arrive together cause one redraw. */
+  #notify() {
+    this.#hasChange = true;
+    queueMicrotask(() => {
+      if (this.#paused || !this.#hasChange) return;
+      const detail = this.#change;
+      this.#change = emptyChange();
+      this.#hasChange = false;
+      this.#listeners.dispatchEvent(new CustomEvent('change', { detail }));
+    });
+  }
+}
+
+export const store = new Store();
+
+/**
+ * Draw the content of an element now, and again after each relevant change.
+ * @template {Element} T
+ * @param {T} element
+ * @param {() => Child} draw
+ * @param {AbortSignal} [signal]
+ * @param {(change: Change) => unknown} [isRelevant]
+ */
+export function live(element, draw, signal, isRelevant = () => true) {
+  patch(element, draw());
+  store.subscribe((change) => {
+    if (change.all || isRelevant(change)) patch(element, draw());
+  }, signal);
+  return element;
+}
+
+/** @param {ReplicaSummary} replica */
+export function isHealthy(replica) {
+  return HEALTHY_STATES.has(replica.state);
+}
+
+/** Compare problems: most urgent first, then oldest first. @param {ProblemView} a @param {ProblemView} b */
+export function byUrgency(a, b) {
+  const urgency = ATTENTIONS.indexOf(a.attention) - ATTENTIONS.indexOf(b.attention);
+  return urgency || a.sinceSeconds - b.sinceSeconds || (a.id < b.id ? -1 : 1);
+}
+
+/** @returns {Change} */
+function emptyChange() {
+  return {
+    problems: new Set(),
+    clusters: new Set(),
+    groups: new Set(),
+    nodes: new Set(),
+    services: new Set(),
+    replicas: new Set(),
+    events: [],
+    all: false,
+  };
+}
+
+/**
+ * @template {{id: string}} T
+ * @param {Map<string, T>} items
+ * @param {T[]} updated
+ * @param {string[] | undefined} removed Undefined for a snapshot, which replaces all items.
+ * @param {Set<string>} changedIds Receives the IDs.
+ */
+function merge(items, updated, removed, changedIds) {
+  for (const id of removed ?? [...items.keys()]) {
+    items.delete(id);
+    changedIds.add(id);
+  }
+  for (const item of updated) {
+    items.set(item.id, item);
+    changedIds.add(item.id);
+  }
+}
