@@ -1,0 +1,495 @@
+// The objects of the HTTP API. Generated from OpenAPI by `python -m tests.web.schema`: do not edit.
+
+export interface ActionView {
+  kind: string;
+  reason: string;
+  slot: string;
+  member: string;
+  text: string;
+}
+
+export interface ActivateBody {
+  cluster?: string;
+  why?: string;
+}
+
+export interface ApplyBody {
+  files: Array<FileBody>;
+  registryAuth?: Record<string, Record<string, string>>;
+  adopt?: boolean;
+  resolve?: boolean;
+  kind?: "group" | "workload" | "stack" | null;
+  why?: string;
+  ifGeneration?: number | null;
+}
+
+export type Attention = "needs-you" | "under-way" | "on-purpose";
+
+export interface ChangeView {
+  key: string;
+  change: string;
+  generation: number;
+  changed: Array<string>;
+  fields: Array<FieldView>;
+  effects: Array<EffectView>;
+  stack: StackPlanView | null;
+  rotated: Array<ObjectPlanView>;
+}
+
+export interface CheckBody {
+  files: Array<FileBody>;
+}
+
+export interface ClusterSummary {
+  id: string;
+  kind: string;
+  managers: number;
+  managersReachable: number;
+  managersMayFail: number;
+  observedAtSeconds: number;
+  stale: boolean;
+  error: string;
+}
+
+export interface ClusterView {
+  name: string;
+  kind: string;
+  origin: string;
+  engines: Array<EngineView>;
+  partitioned: boolean;
+}
+
+export interface Condition {
+  type: ConditionType;
+  status: boolean;
+  reason: string;
+  message: string;
+  sinceSeconds: number;
+}
+
+export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "RolledBack" | "Unreachable" | "Unowned" | "Complete" | "Drifted";
+
+export interface DeleteBody {
+  files: Array<FileBody>;
+  cascade?: boolean;
+  orphan?: boolean;
+  why?: string;
+  ifGeneration?: number | null;
+}
+
+export interface DrainBody {
+  cluster?: string;
+  why?: string;
+  force?: boolean;
+  dryRun?: boolean;
+}
+
+export interface DrainEffectView {
+  service: string;
+  replicas: number;
+  running: number;
+  effect: string;
+  detail: string;
+  needsForce: boolean;
+  volumes: Array<string>;
+}
+
+export interface EffectView {
+  effect: string;
+  what: string;
+  count: number;
+  disks: boolean;
+  members: Array<string>;
+}
+
+export interface EngineView {
+  name: string;
+  endpoint: string;
+  kind: string;
+  state: string;
+  hostname: string;
+  version: string;
+  apiVersion: string;
+  operatingSystem: string;
+  error: string;
+}
+
+export interface Event {
+  seq: number;
+  atSeconds: number;
+  key: string;
+  reason: string;
+  message: string;
+}
+
+export interface Fault {
+  message: string;
+  path: string;
+  file: string;
+  line: number;
+}
+
+export interface FieldView {
+  field: string;
+  change: string;
+  old: string;
+  new: string;
+  secret: boolean;
+}
+
+export interface FileBody {
+  name: string;
+  text: string;
+}
+
+export interface GroupSummary {
+  id: string;
+  cluster: string;
+  role: string;
+  desired: number;
+  ready: number;
+}
+
+export interface Image {
+  image: string;
+}
+
+export interface Info {
+  controller: string;
+  version: string;
+  engine: string;
+  stateDir: string;
+  pid: number;
+}
+
+export interface KeyView {
+  key: string;
+  kind: string;
+  name: string;
+  cluster: string;
+  role: string;
+  image: string;
+  desired: number;
+  current: number;
+  ready: number;
+  outdated: number;
+  generation: number;
+  observedGeneration: number;
+  converged: boolean;
+  removed: boolean;
+  conditions: Array<Condition>;
+  members: Array<MemberView>;
+  doing: Array<string>;
+  waiting: Array<string>;
+  observedAgeSeconds: number;
+  endpoints: Array<string>;
+  completed: number;
+  paused: string;
+  unprovenSeconds: number;
+  givenUp: boolean;
+  stack: string;
+}
+
+export interface MemberView {
+  id: string;
+  slot: string;
+  life: string;
+  health: string;
+  current: boolean;
+  running: number;
+  wanted: number;
+  node: string;
+  address: string;
+  ageSeconds: number;
+  doing: string;
+  detail: string;
+  restarts: number;
+  lastError: string;
+  next: string;
+  nextInSeconds: number;
+  nextAtSeconds: number;
+  nodeId: string;
+  nodeAddress: string;
+  availability: string;
+  machine: string;
+}
+
+export interface NodeChangeView {
+  node: NodeView;
+  changed: boolean;
+  effects: Array<DrainEffectView>;
+}
+
+export interface NodeListView {
+  nodes: Array<NodeView>;
+  errors: Array<string>;
+}
+
+export type NodeState = "ready" | "joining" | "leaving" | "down" | "lost" | "unknown";
+
+export interface NodeSummary {
+  id: string;
+  name: string;
+  state: NodeState;
+  cluster: string;
+  group: string;
+  machine: string;
+  nodeId: string;
+  address: string;
+  role: string;
+  leader: boolean;
+  availability: string;
+  cpus: number;
+  cpusReserved: number;
+  cpusUsed: number | null;
+  memory: number;
+  memoryReserved: number;
+  memoryUsed: number | null;
+}
+
+export interface NodeView {
+  id: string;
+  name: string;
+  cluster: string;
+  address: string;
+  role: string;
+  state: string;
+  availability: string;
+  leader: boolean;
+  group: string;
+  machine: string;
+  logicalId: string;
+  drainedBy: string;
+  why: string;
+  sinceSeconds: number;
+  detail: string;
+}
+
+export interface ObjectPlanView {
+  kind: string;
+  name: string;
+  change: string;
+  deployedAs: string;
+  fields: Array<FieldView>;
+  note: string;
+}
+
+export interface Overview {
+  version: string;
+  atSeconds: number;
+  problems: Array<ProblemView>;
+  clusters: Array<ClusterSummary>;
+  groups: Array<GroupSummary>;
+  nodes: Array<NodeSummary>;
+  services: Array<ServiceSummary>;
+  replicas: Array<ReplicaSummary>;
+}
+
+export interface PlanBody {
+  files: Array<FileBody>;
+  adopt?: boolean;
+  resolve?: boolean;
+  kind?: "group" | "workload" | "stack" | null;
+}
+
+export interface PlanView {
+  key: string;
+  change: string;
+  actions: Array<ActionView>;
+  notes: Array<string>;
+  changed: Array<string>;
+  fields: Array<FieldView>;
+  effects: Array<EffectView>;
+  stack: StackPlanView | null;
+}
+
+export interface Problem {
+  error: string;
+  reason: string;
+  faults: Array<Fault>;
+  incident: string;
+}
+
+export interface ProblemView {
+  id: string;
+  attention: Attention;
+  kind: string;
+  subject: string;
+  name: string;
+  reason: string;
+  cause: string;
+  cluster: string;
+  error: string;
+  sinceSeconds: number;
+  next: string;
+  nextAtSeconds: number;
+  then: string;
+  thenAtSeconds: number;
+  advice: string;
+  command: string;
+  services: Array<string>;
+  nodes: Array<string>;
+}
+
+export interface RecoverBody {
+  manager?: string;
+  confirmed?: boolean;
+  why?: string;
+}
+
+export interface RecoveryView {
+  cluster: string;
+  manager: string;
+  managers: number;
+  group: string;
+  recovered: boolean;
+}
+
+export type ReplicaState = "dead" | "missing" | "unhealthy" | "unknown" | "waiting" | "starting" | "old" | "running" | "completed";
+
+export interface ReplicaSummary {
+  id: string;
+  service: string;
+  node: string;
+  state: ReplicaState;
+  sinceSeconds: number;
+  restarts: number;
+  error: string;
+}
+
+export interface RevisionView {
+  generation: number;
+  who: string;
+  whenSeconds: number;
+  removed: boolean;
+  spec: string;
+  why: string;
+  changed: Array<string>;
+  automatic: boolean;
+  result: string;
+}
+
+export interface RollbackBody {
+  to?: number | null;
+  why?: string;
+  ifGeneration?: number | null;
+}
+
+export interface ScaleBody {
+  count: number;
+  why?: string;
+  ifGeneration?: number | null;
+}
+
+export interface ServicePlanView {
+  name: string;
+  change: string;
+  fields: Array<FieldView>;
+  replicas: number;
+  restarts: number;
+  note: string;
+}
+
+export interface ServiceSummary {
+  id: string;
+  cluster: string;
+  image: string;
+  mode: string;
+  desired: number;
+  ready: number;
+  generation: number;
+  previousImage: string;
+  stack: string;
+}
+
+export interface StackDeployBody {
+  files: Array<StackFileBody>;
+  composeFiles?: Array<string>;
+  environment?: Record<string, string>;
+  envFiles?: Array<string>;
+  profiles?: Array<string>;
+  directory?: string;
+  cluster?: string;
+  adopt?: boolean;
+  prune?: boolean;
+  resolveImage?: "always" | "changed" | "never";
+  rollbackOnFailure?: boolean;
+  registryAuth?: Record<string, string> | null;
+  why?: string;
+  ifGeneration?: number | null;
+}
+
+export interface StackDeployResult {
+  change: ChangeView;
+  warnings: Array<Fault>;
+}
+
+export interface StackFileBody {
+  name: string;
+  text: string;
+  encoding?: "utf-8" | "base64";
+}
+
+export interface StackPlanBody {
+  files: Array<StackFileBody>;
+  composeFiles?: Array<string>;
+  environment?: Record<string, string>;
+  envFiles?: Array<string>;
+  profiles?: Array<string>;
+  directory?: string;
+  cluster?: string;
+  adopt?: boolean;
+  prune?: boolean;
+  resolveImage?: "always" | "changed" | "never";
+  rollbackOnFailure?: boolean;
+}
+
+export interface StackPlanResult {
+  plan: PlanView;
+  warnings: Array<Fault>;
+}
+
+export interface StackPlanView {
+  services: Array<ServicePlanView>;
+  objects: Array<ObjectPlanView>;
+  totals: StackTotalsView;
+  notes: Array<string>;
+  restores: number;
+}
+
+export interface StackServiceView {
+  name: string;
+  state: string;
+  detail: string;
+  ready: number;
+  desired: number;
+  image: string;
+  endpoints: Array<string>;
+  replicas: Array<MemberView>;
+}
+
+export interface StackTotalsView {
+  created: number;
+  configured: number;
+  adopted: number;
+  unchanged: number;
+  removed: number;
+  orphaned: number;
+  restarted: number;
+  restarts: number;
+}
+
+export interface Status {
+  server: Info;
+  groups: Array<KeyView>;
+  workloads: Array<KeyView>;
+  stacks: Array<KeyView>;
+  problems: Array<ProblemView>;
+}
+
+export interface StatusBody {
+  Name: string;
+  Image: string;
+  DesiredCount: number;
+  CurrentCount: number;
+}
