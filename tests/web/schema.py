@@ -4,11 +4,15 @@ import json
 from pathlib import Path
 from typing import Any
 
-from skep.api.routes import create_api
 from tests.api.front_double import FrontDouble
 
+from skep.api.routes import create_api
+
 PATH = Path(__file__).parents[2] / "src/skep/web/core/schema.d.ts"
-HEADER = "// The objects of the HTTP API. Generated from OpenAPI by `python -m tests.web.schema`: do not edit.\n"
+HEADER = """\
+// biome-ignore-all format: generated
+// The objects of the HTTP API. Generated from OpenAPI by `python -m tests.web.schema`: do not edit.
+"""
 SCALARS = {"string": "string", "integer": "number", "number": "number", "boolean": "boolean", "null": "null"}
 
 Schema = dict[str, Any]

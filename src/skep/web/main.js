@@ -1,17 +1,17 @@
 // Starts the page: signs in with the key from the link, loads the overview, and shows the first screen.
 
-import { ApiError, RETRY_MS, get, request, sleep } from './core/api.js';
-import { byId, h, patch } from './core/dom.js';
-import { Feed, applyUpdate } from './core/feed.js';
-import { capitalized } from './core/format.js';
-import { setTab, startFrame, startTheme } from './core/frame.js';
-import { startInput } from './core/input.js';
-import { emptyState } from './core/parts.js';
-import { startRouter } from './core/router.js';
-import { load, save } from './core/storage.js';
-import { store } from './core/store.js';
-import { startClock } from './core/time.js';
-import * as overview from './screens/overview/overview.js';
+import { ApiError, get, RETRY_MS, request, sleep } from "./core/api.js";
+import { byId, h, patch } from "./core/dom.js";
+import { applyUpdate, Feed } from "./core/feed.js";
+import { capitalized } from "./core/format.js";
+import { setTab, startFrame, startTheme } from "./core/frame.js";
+import { startInput } from "./core/input.js";
+import { emptyState } from "./core/parts.js";
+import { startRouter } from "./core/router.js";
+import { load, save } from "./core/storage.js";
+import { store } from "./core/store.js";
+import { startClock } from "./core/time.js";
+import * as overview from "./screens/overview/overview.js";
 
 /** @import { Children } from './core/dom.js' */
 /** @import { Screen } from './core/router.js' */
@@ -20,11 +20,11 @@ import * as overview from './screens/overview/overview.js';
 /** @type {Record<string, () => Promise<Screen>>} */
 const SCREENS = {
   overview: async () => overview,
-  service: () => import('./screens/service.js'),
-  stack: () => import('./screens/stack.js'),
-  group: () => import('./screens/group.js'),
-  machine: () => import('./screens/machine.js'),
-  apply: () => import('./screens/apply.js'),
+  service: () => import("./screens/service.js"),
+  stack: () => import("./screens/stack.js"),
+  group: () => import("./screens/group.js"),
+  machine: () => import("./screens/machine.js"),
+  apply: () => import("./screens/apply.js"),
 };
 
 /** The key in `#key=KEY` or `#/service/web?key=KEY`. */
@@ -34,32 +34,32 @@ const KEY_IN_LINK = /[#?&]key=([^&]*)/;
 async function loadScreen(name) {
   const importScreen = Object.hasOwn(SCREENS, name) && SCREENS[name];
   if (!importScreen) {
-    return { render: () => emptyState('Page not found', h('p', null, h('a', { href: '#/' }, 'Go to the overview'))) };
+    return { render: () => emptyState("Page not found", h("p", null, h("a", { href: "#/" }, "Go to the overview"))) };
   }
   try {
     return await importScreen();
   } catch (error) {
     reportError(error);
     // Browsers do not retry a failed import until the page is reloaded.
-    const reload = h('button', { type: 'button', onclick: () => location.reload() }, 'Reload');
-    const advice = h('p', null, 'Check that the server is running, then reload.');
-    return { render: () => emptyState('Cannot load this page', advice, h('p', null, reload)) };
+    const reload = h("button", { type: "button", onclick: () => location.reload() }, "Reload");
+    const advice = h("p", null, "Check that the server is running, then reload.");
+    return { render: () => emptyState("Cannot load this page", advice, h("p", null, reload)) };
   }
 }
 
 /** Remove the key from the address, so that it is not bookmarked or shared. */
 function takeKeyFromLink() {
-  const key = KEY_IN_LINK.exec(location.hash)?.[1] ?? '';
-  const route = location.hash.startsWith('#/') ? location.hash.replace(KEY_IN_LINK, '') : '#/';
-  if (key) history.replaceState(null, '', route);
+  const key = KEY_IN_LINK.exec(location.hash)?.[1] ?? "";
+  const route = location.hash.startsWith("#/") ? location.hash.replace(KEY_IN_LINK, "") : "#/";
+  if (key) history.replaceState(null, "", route);
   return key;
 }
 
 /** Save the key of a link. An outdated link does not replace a saved key. @param {string} key */
 async function saveKey(key) {
   try {
-    if (load('key') && load('key') !== key) await request('/v1/session', {}, key);
-    save('key', key);
+    if (load("key") && load("key") !== key) await request("/v1/session", {}, key);
+    save("key", key);
   } catch (error) {
     if (!(error instanceof ApiError) || error.isTemporary) throw error;
   }
@@ -71,7 +71,7 @@ async function connect() {
   for (;;) {
     try {
       if (key) await saveKey(key);
-      const [snapshot, session] = await Promise.all([get('/v1/overview'), get('/v1/session')]);
+      const [snapshot, session] = await Promise.all([get("/v1/overview"), get("/v1/session")]);
       store.session = /** @type {Session} */ (session);
       applyUpdate(/** @type {Overview} */ (snapshot));
       return true;
@@ -86,30 +86,30 @@ async function connect() {
 
 /** @param {ApiError} error */
 function showError(error) {
-  const message = h('p', null, capitalized(error.message));
-  if (error.isTemporary) return showMessage('Waiting for the server', message);
-  if (error.status !== 401) return showMessage('Access denied', message);
+  const message = h("p", null, capitalized(error.message));
+  if (error.isTemporary) return showMessage("Waiting for the server", message);
+  if (error.status !== 401) return showMessage("Access denied", message);
   showMessage(
-    load('key') ? 'The access key is not valid' : 'This page needs an access key',
-    h('p', null, 'Run this command on the host of the server, and open the link that it prints:'),
-    h('pre', null, 'skep open'),
+    load("key") ? "The access key is not valid" : "This page needs an access key",
+    h("p", null, "Run this command on the host of the server, and open the link that it prints:"),
+    h("pre", null, "skep open"),
   );
-  addEventListener('storage', ({ key }) => key === 'skep.key' && location.reload());
+  addEventListener("storage", ({ key }) => key === "skep.key" && location.reload());
 }
 
 /** @param {string} title @param {Children} children */
 function showMessage(title, ...children) {
-  document.body.className = 'signed-out';
-  patch(byId('main'), emptyState(title, children));
-  setTab(title, 'offline');
+  document.body.className = "signed-out";
+  patch(byId("main"), emptyState(title, children));
+  setTab(title, "offline");
 }
 
 async function start() {
-  addEventListener('hashchange', () => KEY_IN_LINK.test(location.hash) && location.reload());
+  addEventListener("hashchange", () => KEY_IN_LINK.test(location.hash) && location.reload());
   startTheme();
   if (!(await connect())) return;
   const access = new AbortController();
-  document.body.className = '';
+  document.body.className = "";
   startClock();
   startFrame(access.signal);
   startInput(access.signal);

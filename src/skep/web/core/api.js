@@ -1,6 +1,6 @@
 // The client of skep's HTTP API: requests, event streams and WebSockets, each with the access key.
 
-import { load } from './storage.js';
+import { load } from "./storage.js";
 
 /** @import { Problem } from './schema.js' */
 /** @typedef {{type: string, id: string, data: unknown}} StreamEvent */
@@ -20,10 +20,12 @@ const SILENCE_SECONDS = 40;
 export class ApiError extends Error {
   /** @param {number} status 0 if the server is unreachable. @param {Partial<Problem>} [body] */
   constructor(status, body = {}) {
-    const fallback = status ? `the server returned HTTP ${status}` : 'cannot reach the server: check that it is running';
+    const fallback = status
+      ? `the server returned HTTP ${status}`
+      : "cannot reach the server: check that it is running";
     super(body.error ?? fallback);
     this.status = status;
-    this.reason = body.reason ?? 'Unavailable';
+    this.reason = body.reason ?? "Unavailable";
     this.faults = body.faults ?? [];
   }
 
@@ -39,10 +41,10 @@ export class ApiError extends Error {
  * @param {RequestInit} [init]
  * @param {string} [key]
  */
-export async function request(path, init = {}, key = load('key')) {
+export async function request(path, init = {}, key = load("key")) {
   const headers = new Headers(init.headers);
-  if (key) headers.set('Authorization', `Bearer ${encodeURIComponent(key)}`);
-  const response = await orUnreachable(fetch(path, { cache: 'no-store', ...init, headers }), init.signal);
+  if (key) headers.set("Authorization", `Bearer ${encodeURIComponent(key)}`);
+  const response = await orUnreachable(fetch(path, { cache: "no-store", ...init, headers }), init.signal);
   if (!response.ok) throw new ApiError(response.status, await response.json().catch(() => ({})));
   return response;
 }
@@ -59,7 +61,7 @@ async function orUnreachable(transfer, signal) {
 
 /** @param {string} path @param {AbortSignal} [signal] */
 export function get(path, signal) {
-  return send('GET', path, undefined, signal);
+  return send("GET", path, undefined, signal);
 }
 
 /**
@@ -71,7 +73,7 @@ export function get(path, signal) {
  * @returns {Promise<unknown>}
  */
 export async function send(method, path, body, signal) {
-  const content = body ? { body: JSON.stringify(body), headers: { 'Content-Type': 'application/json' } } : {};
+  const content = body ? { body: JSON.stringify(body), headers: { "Content-Type": "application/json" } } : {};
   const response = await request(path, { method, signal, ...content });
   return response.status === 204 ? null : orUnreachable(response.json(), signal);
 }
@@ -88,12 +90,12 @@ export async function stream(path, onEvent, signal, options = {}) {
   let { lastEventId } = options;
   while (!signal.aborted) {
     try {
-      const url = typeof path === 'string' ? path : path();
+      const url = typeof path === "string" ? path : path();
       for await (const events of readEvents(url, signal, { ...options, lastEventId })) {
         for (const event of events) {
           lastEventId = event.id || lastEventId;
           onEvent(event);
-          if (event.type === 'end' || signal.aborted) return;
+          if (event.type === "end" || signal.aborted) return;
         }
       }
     } catch (error) {
@@ -116,20 +118,20 @@ async function* readEvents(path, signal, { lastEventId, silenceSeconds = SILENCE
   const startTimeout = () => setTimeout(() => connection.abort(new ApiError(0)), silenceSeconds * 1000);
   let timeout = startTimeout();
   try {
-    const headers = lastEventId ? { 'Last-Event-ID': lastEventId } : undefined;
+    const headers = lastEventId ? { "Last-Event-ID": lastEventId } : undefined;
     const response = await request(path, { headers, signal: AbortSignal.any([signal, connection.signal]) });
     const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
     onOpen?.();
-    let unparsed = '';
+    let unparsed = "";
     while (reader) {
       const { value, done } = await orUnreachable(reader.read(), signal);
       if (done) break;
       clearTimeout(timeout);
       timeout = startTimeout();
       unparsed += value;
-      if (!value.includes('\n')) continue;
-      const blocks = unparsed.split('\n\n');
-      unparsed = blocks.pop() ?? '';
+      if (!value.includes("\n")) continue;
+      const blocks = unparsed.split("\n\n");
+      unparsed = blocks.pop() ?? "";
       const events = blocks.flatMap(parseEvent);
       if (events.length) yield events;
       else if (blocks.length) onHeartbeat?.();
@@ -143,19 +145,19 @@ async function* readEvents(path, signal, { lastEventId, silenceSeconds = SILENCE
 
 /** @param {string} block @returns {StreamEvent[]} Empty for a comment. */
 function parseEvent(block) {
-  const lines = block.split('\n');
+  const lines = block.split("\n");
   /** @param {string} name */
-  const field = (name) => lines.find((line) => line.startsWith(`${name}: `))?.slice(name.length + 2) ?? '';
-  const data = field('data');
-  return data ? [{ type: field('event') || 'message', id: field('id'), data: JSON.parse(data) }] : [];
+  const field = (name) => lines.find((line) => line.startsWith(`${name}: `))?.slice(name.length + 2) ?? "";
+  const data = field("data");
+  return data ? [{ type: field("event") || "message", id: field("id"), data: JSON.parse(data) }] : [];
 }
 
 /** Open a WebSocket. Browsers cannot set its headers, so the key is a subprotocol. @param {string} path */
 export function socket(path) {
-  const key = load('key');
-  const url = location.origin.replace('http', 'ws') + path;
-  const connection = new WebSocket(url, key ? ['skep', `skep.key.${key}`] : ['skep']);
-  connection.binaryType = 'arraybuffer';
+  const key = load("key");
+  const url = location.origin.replace("http", "ws") + path;
+  const connection = new WebSocket(url, key ? ["skep", `skep.key.${key}`] : ["skep"]);
+  connection.binaryType = "arraybuffer";
   return connection;
 }
 
@@ -171,7 +173,7 @@ export function whileVisible(task, signal) {
     visible = new AbortController();
     if (!document.hidden) task(AbortSignal.any([signal, visible.signal]));
   };
-  document.addEventListener('visibilitychange', restart, { signal });
+  document.addEventListener("visibilitychange", restart, { signal });
   restart();
 }
 

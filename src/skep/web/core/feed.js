@@ -4,9 +4,9 @@
 // and broadcasts their messages. A tab that has missed a message catches up with a short request of its own.
 // A tab takes the lead when it becomes visible, when the leader closes, or when the leader falls silent.
 
-import { ApiError, get, stream } from './api.js';
-import { store } from './store.js';
-import { now, setClock } from './time.js';
+import { ApiError, get, stream } from "./api.js";
+import { store } from "./store.js";
+import { now, setClock } from "./time.js";
 
 /** @import { StreamEvent } from './api.js' */
 /** @import { Event } from './schema.js' */
@@ -16,7 +16,7 @@ import { now, setClock } from './time.js';
  *   | {type: 'event', event: Event} | {type: 'gap'} | {type: 'offline'}} Message
  */
 
-const CHANNEL = 'skep.feed';
+const CHANNEL = "skep.feed";
 /** The overview's stream has a heartbeat every 5 s. */
 const SILENCE_SECONDS = 12;
 const LEADER_SILENCE_MS = 15_000;
@@ -27,7 +27,7 @@ export class Feed {
   #term = new AbortController();
   #stopped = new AbortController();
   #leaderTimeout = 0;
-  #leaderVersion = '';
+  #leaderVersion = "";
   #onRefused;
   #catchUp = oneAtATime(() => this.#fetchChanges());
   #reloadEvents = oneAtATime(() => this.#fetchEvents());
@@ -41,7 +41,7 @@ export class Feed {
   start() {
     const { signal } = this.#stopped;
     this.#channel.onmessage = ({ data }) => this.#receive(data);
-    document.addEventListener('visibilitychange', () => document.hidden || this.#requestLead(true), { signal });
+    document.addEventListener("visibilitychange", () => document.hidden || this.#requestLead(true), { signal });
     this.#watchLeader();
     this.#reloadEvents();
     this.#requestLead(!document.hidden);
@@ -50,12 +50,13 @@ export class Feed {
   /** @param {boolean} steal Take the lead at once, instead of waiting for it. */
   async #requestLead(steal) {
     this.#term.abort();
-    const { signal } = (this.#term = new AbortController());
+    this.#term = new AbortController();
+    const { signal } = this.#term;
     try {
       await navigator.locks.request(CHANNEL, steal ? { steal } : { signal }, () => this.#lead(signal));
     } catch (error) {
       if (signal.aborted) return;
-      const wasStolen = error instanceof DOMException && error.name === 'AbortError';
+      const wasStolen = error instanceof DOMException && error.name === "AbortError";
       if (wasStolen) this.#requestLead(false);
       else this.#lead(signal); // a browser that blocks storage also blocks locks
     }
@@ -75,14 +76,14 @@ export class Feed {
     let { version } = store;
     /** @param {StreamEvent} event */
     const onEvent = ({ id, data }) => {
-      this.#broadcast({ type: 'update', since: version, update: /** @type {Update} */ (data) });
+      this.#broadcast({ type: "update", since: version, update: /** @type {Update} */ (data) });
       version = id;
     };
-    return stream('/v1/overview/stream', onEvent, signal, {
+    return stream("/v1/overview/stream", onEvent, signal, {
       lastEventId: version,
       silenceSeconds: SILENCE_SECONDS,
-      onHeartbeat: () => this.#broadcast({ type: 'heartbeat', version }),
-      onError: () => this.#broadcast({ type: 'offline' }),
+      onHeartbeat: () => this.#broadcast({ type: "heartbeat", version }),
+      onError: () => this.#broadcast({ type: "offline" }),
     });
   }
 
@@ -91,7 +92,7 @@ export class Feed {
     if (!store.events.length) await this.#reloadEvents();
     /** @param {StreamEvent} event */
     const onEvent = ({ type, data }) =>
-      this.#broadcast(type === 'gap' ? { type } : { type: 'event', event: /** @type {Event} */ (data) });
+      this.#broadcast(type === "gap" ? { type } : { type: "event", event: /** @type {Event} */ (data) });
     await stream(() => `/v1/events/stream?since=${lastEventNumber()}`, onEvent, signal);
   }
 
@@ -105,18 +106,18 @@ export class Feed {
   #receive(message) {
     this.#watchLeader();
     switch (message.type) {
-      case 'update':
+      case "update":
         if (message.since === store.version) applyUpdate(message.update);
         return this.#checkVersion(message.update.version);
-      case 'heartbeat':
+      case "heartbeat":
         return this.#checkVersion(message.version);
-      case 'event':
+      case "event":
         if (message.event.seq === lastEventNumber() + 1) store.addEvents([message.event]);
         else if (message.event.seq > lastEventNumber()) this.#reloadEvents();
         return;
-      case 'gap':
+      case "gap":
         return this.#reloadEvents();
-      case 'offline':
+      case "offline":
         return store.setOnline(false);
     }
   }
@@ -144,12 +145,12 @@ export class Feed {
       done.abort();
     };
     const options = { lastEventId: version, silenceSeconds: SILENCE_SECONDS, onError: () => done.abort() };
-    await stream('/v1/overview/stream', onEvent, done.signal, options).catch((error) => this.#handleError(error));
+    await stream("/v1/overview/stream", onEvent, done.signal, options).catch((error) => this.#handleError(error));
   }
 
   async #fetchEvents() {
     try {
-      store.addEvents(/** @type {Event[]} */ (await get('/v1/events')), []);
+      store.addEvents(/** @type {Event[]} */ (await get("/v1/events")), []);
     } catch (error) {
       this.#handleError(error);
     }

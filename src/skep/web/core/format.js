@@ -2,7 +2,7 @@
 
 /** `1 node`, `2 nodes`. @param {number} count @param {string} noun */
 export function counted(count, noun) {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+  return `${count} ${noun}${count === 1 ? "" : "s"}`;
 }
 
 /** A number with only the decimals that matter: `0.25`, `1.5`, `16`. @param {number} value */
@@ -12,15 +12,15 @@ export function amount(value) {
 
 /** `512 MiB`. @param {number} size */
 export function bytes(size) {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
+  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
   const power = Math.min(units.length - 1, Math.floor(Math.log2(size || 1) / 10));
   return `${amount(size / 1024 ** power)} ${units[power]}`;
 }
 
 /** The tag of an image reference, or the start of its digest if it has no tag. @param {string} image */
 export function imageTag(image) {
-  const [name = '', digest = ''] = image.split(/(?:^|@)sha256:/);
-  return /:([^:/]+)$/.exec(name)?.[1] ?? (digest.slice(0, 12) || (image && 'latest'));
+  const [name = "", digest = ""] = image.split(/(?:^|@)sha256:/);
+  return /:([^:/]+)$/.exec(name)?.[1] ?? (digest.slice(0, 12) || (image && "latest"));
 }
 
 /** Capitalize a sentence, unless its first word is a name such as `web.3`. @param {string} text */
@@ -30,7 +30,7 @@ export function capitalized(text) {
 
 /** A sort key that puts `web.2` before `web.10`. Digits inside a hash are not a number. @param {string} name */
 function naturalKey(name) {
-  return name.replace(/(?<![0-9a-f])[0-9]+\b/g, (number) => number.padStart(12, '0'));
+  return name.replace(/(?<![0-9a-f])[0-9]+\b/g, (number) => number.padStart(12, "0"));
 }
 
 /** @param {string} a @param {string} b */
@@ -54,7 +54,7 @@ export function sortedBy(items, nameOf) {
   return keyed.sort((a, b) => compare(a.key, b.key)).map(({ item }) => item);
 }
 
-/** @template T @param {T[]} items @param {(item: T) => number} valueOf */
-export function sum(items, valueOf) {
-  return items.reduce((total, item) => total + valueOf(item), 0);
+/** @template T @param {T[]} items @param {(item: T) => number} numberOf */
+export function sum(items, numberOf) {
+  return items.reduce((total, item) => total + numberOf(item), 0);
 }

@@ -1,33 +1,33 @@
 // The frame around every screen: breadcrumbs, connection status, theme, the tab's title and icon, and announcements.
 
-import { announce, byId, h, icon, patch } from './dom.js';
-import { counted } from './format.js';
-import { ATTENTION_LABELS } from './parts.js';
-import { breadcrumbs, routerEvents } from './router.js';
-import { load, save } from './storage.js';
-import { byUrgency, store } from './store.js';
-import { since } from './time.js';
+import { announce, byId, h, icon, patch } from "./dom.js";
+import { counted } from "./format.js";
+import { ATTENTION_LABELS } from "./parts.js";
+import { breadcrumbs, routerEvents } from "./router.js";
+import { load, save } from "./storage.js";
+import { byUrgency, store } from "./store.js";
+import { since } from "./time.js";
 
-const THEMES = ['system', 'light', 'dark'];
+const THEMES = ["system", "light", "dark"];
 const ANNOUNCED_AT_ONCE = 3;
 const TAB_ICONS = {
-  'needs-you': '<path d="M8 1 15.5 15H.5Z" fill="#d23f2a"/>',
-  'under-way': '<circle cx="8" cy="8" r="5.5" fill="none" stroke="#3f7fd9" stroke-width="4"/>',
+  "needs-you": '<path d="M8 1 15.5 15H.5Z" fill="#d23f2a"/>',
+  "under-way": '<circle cx="8" cy="8" r="5.5" fill="none" stroke="#3f7fd9" stroke-width="4"/>',
   healthy: '<rect x="2" y="2" width="12" height="12" rx="3" fill="#3c8c68"/>',
   offline: '<path d="M3 3 13 13M13 3 3 13" stroke="#85898f" stroke-width="3"/>',
 };
 
 export function startTheme() {
-  const current = () => load('theme') || 'system';
+  const current = () => load("theme") || "system";
   const show = () => {
     document.documentElement.dataset.theme = current();
-    patch(byId('theme'), `Theme: ${current()}`);
+    patch(byId("theme"), `Theme: ${current()}`);
   };
-  byId('theme').addEventListener('click', () => {
-    save('theme', THEMES[THEMES.indexOf(current()) + 1] ?? 'system');
+  byId("theme").addEventListener("click", () => {
+    save("theme", THEMES[THEMES.indexOf(current()) + 1] ?? "system");
     show();
   });
-  addEventListener('storage', show);
+  addEventListener("storage", show);
   show();
 }
 
@@ -38,7 +38,7 @@ export function startFrame(signal) {
     drawConnection();
     drawTab();
   };
-  routerEvents.addEventListener('breadcrumbs', draw, { signal });
+  routerEvents.addEventListener("breadcrumbs", draw, { signal });
   store.subscribe((change) => (change.all || change.problems.size || change.clusters.size) && draw(), signal);
   announceChanges(signal);
 }
@@ -50,30 +50,30 @@ function siteName() {
 }
 
 function drawBreadcrumbs() {
-  const items = [{ label: siteName(), href: '#/' }, ...breadcrumbs].map(({ label, href }, index) => [
-    index > 0 && h('span', { class: 'separator', 'aria-hidden': true }, '/'),
-    h(href ? 'a' : 'span', { href, 'aria-current': index === breadcrumbs.length ? 'page' : null }, label),
+  const items = [{ label: siteName(), href: "#/" }, ...breadcrumbs].map(({ label, href }, index) => [
+    index > 0 && h("span", { class: "separator", "aria-hidden": true }, "/"),
+    h(href ? "a" : "span", { href, "aria-current": index === breadcrumbs.length ? "page" : null }, label),
   ]);
-  patch(byId('breadcrumbs'), items);
+  patch(byId("breadcrumbs"), items);
 }
 
 function drawConnection() {
   const { online, session } = store;
-  document.body.classList.toggle('offline', !online);
-  byId('apply').hidden = !online || session.role === 'viewer';
-  patch(byId('session'), `${session.name} (${session.role}) on ${session.hostname}`);
-  const label = h('span', { class: 'wide-label' }, online ? 'Live' : 'Server unreachable. This data is ');
-  const age = !online && since(store.currentAtSeconds, ' old');
-  patch(byId('connection'), online ? h('i', { class: 'live-dot' }) : icon('needs-you'), h('span', null, label, age));
+  document.body.classList.toggle("offline", !online);
+  byId("apply").hidden = !online || session.role === "viewer";
+  patch(byId("session"), `${session.name} (${session.role}) on ${session.hostname}`);
+  const label = h("span", { class: "wide-label" }, online ? "Live" : "Server unreachable. This data is ");
+  const age = !online && since(store.currentAtSeconds, " old");
+  patch(byId("connection"), online ? h("i", { class: "live-dot" }) : icon("needs-you"), h("span", null, label, age));
 }
 
 function drawTab() {
   const attentions = Array.from(store.problems.values(), (problem) => problem.attention);
-  const urgent = attentions.filter((attention) => attention === 'needs-you').length;
-  const state = urgent ? 'needs-you' : attentions.includes('under-way') ? 'under-way' : 'healthy';
-  const title = [breadcrumbs.at(-1)?.label, siteName()].filter(Boolean).join(' · ');
+  const urgent = attentions.filter((attention) => attention === "needs-you").length;
+  const state = urgent ? "needs-you" : attentions.includes("under-way") ? "under-way" : "healthy";
+  const title = [breadcrumbs.at(-1)?.label, siteName()].filter(Boolean).join(" · ");
   if (store.online) setTab(urgent ? `(${urgent}) ${title}` : title, state);
-  else setTab(`(offline) ${title}`, 'offline');
+  else setTab(`(offline) ${title}`, "offline");
 }
 
 /** @param {string} title @param {keyof typeof TAB_ICONS} state */
@@ -81,7 +81,7 @@ export function setTab(title, state) {
   const image = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16">${TAB_ICONS[state]}</svg>`;
   const url = `data:image/svg+xml,${encodeURIComponent(image)}`;
   if (document.title !== `${title} · skep`) document.title = `${title} · skep`;
-  if (byId('tab-icon').getAttribute('href') !== url) byId('tab-icon').setAttribute('href', url);
+  if (byId("tab-icon").getAttribute("href") !== url) byId("tab-icon").setAttribute("href", url);
 }
 
 /** Tell screen readers about outages, and about new and resolved problems. @param {AbortSignal} signal */
@@ -89,7 +89,7 @@ function announceChanges(signal) {
   let known = new Map(store.problems);
   let wasOnline = store.online;
   store.subscribe((change) => {
-    if (store.online !== wasOnline) announce(store.online ? 'Connected again' : 'The server is unreachable');
+    if (store.online !== wasOnline) announce(store.online ? "Connected again" : "The server is unreachable");
     wasOnline = store.online;
     if (!change.problems.size) return;
     const added = [...store.problems.values()].filter(({ id, attention }) => known.get(id)?.attention !== attention);
@@ -100,6 +100,6 @@ function announceChanges(signal) {
       ...resolved.map(({ name }) => `Resolved: ${name}`),
     ];
     texts.splice(0, ANNOUNCED_AT_ONCE).forEach(announce);
-    if (texts.length) announce(counted(texts.length, 'more change'));
+    if (texts.length) announce(counted(texts.length, "more change"));
   }, signal);
 }

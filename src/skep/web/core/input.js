@@ -1,51 +1,51 @@
 // Keyboard and pointer behaviour that all screens share.
 
-import { byId, h, patch } from './dom.js';
-import { counted } from './format.js';
-import { STATE_LABELS, replicaAt } from './parts.js';
-import { currentPath, go, goBack, href } from './router.js';
-import { store } from './store.js';
-import { since } from './time.js';
+import { byId, h, patch } from "./dom.js";
+import { counted } from "./format.js";
+import { replicaAt, STATE_LABELS } from "./parts.js";
+import { currentPath, go, goBack, href } from "./router.js";
+import { store } from "./store.js";
+import { since } from "./time.js";
 
 const TOOLTIP_MARGIN = 8;
 
-export const findField = /** @type {HTMLInputElement} */ (byId('find'));
+export const findField = /** @type {HTMLInputElement} */ (byId("find"));
 
 /** @type {Record<string, () => void>} */
 const SHORTCUTS = {
-  '/': () => {
+  "/": () => {
     findField.focus();
     findField.select();
   },
   j: () => focusRow(1),
   k: () => focusRow(-1),
-  l: () => openConsole('logs'),
-  s: () => openConsole('shell'),
-  Escape: () => (currentPath() === '#/' ? clearFind() : goBack()),
+  l: () => openConsole("logs"),
+  s: () => openConsole("shell"),
+  Escape: () => (currentPath() === "#/" ? clearFind() : goBack()),
 };
 
 /** @param {AbortSignal} signal */
 export function startInput(signal) {
-  document.addEventListener('keydown', onKey, { signal });
-  document.addEventListener('click', onClick, { signal });
-  findField.addEventListener('input', () => findField.value && currentPath() !== '#/' && go('#/'), { signal });
+  document.addEventListener("keydown", onKey, { signal });
+  document.addEventListener("click", onClick, { signal });
+  findField.addEventListener("input", () => findField.value && currentPath() !== "#/" && go("#/"), { signal });
   pauseWhilePressed(signal);
   startTooltip(signal);
 }
 
 export function clearFind() {
-  findField.value = '';
-  findField.dispatchEvent(new Event('input'));
+  findField.value = "";
+  findField.dispatchEvent(new Event("input"));
 }
 
 /** @param {KeyboardEvent} event */
 function onKey(event) {
   const { target, key } = event;
   if (event.defaultPrevented || event.isComposing || event.ctrlKey || event.metaKey || event.altKey) return;
-  if (document.querySelector('dialog[open]')) return;
-  if (target instanceof HTMLElement && target.matches('input, textarea, select')) {
-    if (key === 'Escape' && target === findField) clearFind();
-    if (key === 'Escape') target.blur();
+  if (document.querySelector("dialog[open]")) return;
+  if (target instanceof HTMLElement && target.matches("input, textarea, select")) {
+    if (key === "Escape" && target === findField) clearFind();
+    if (key === "Escape") target.blur();
   } else if (SHORTCUTS[key]) {
     event.preventDefault();
     SHORTCUTS[key]();
@@ -54,34 +54,34 @@ function onKey(event) {
 
 /** @param {1 | -1} step */
 export function focusRow(step) {
-  const rows = /** @type {HTMLElement[]} */ ([...byId('main').querySelectorAll('.row')]);
+  const rows = /** @type {HTMLElement[]} */ ([...byId("main").querySelectorAll(".row")]);
   if (step < 0) rows.reverse();
-  const current = rows.findIndex((row) => row === document.activeElement);
+  const current = rows.indexOf(document.activeElement);
   const next = rows.slice(current + 1).find((row) => row.checkVisibility());
   next?.focus({ preventScroll: true });
-  next?.scrollIntoView({ block: 'nearest' });
+  next?.scrollIntoView({ block: "nearest" });
 }
 
 /** Open the logs or shell of the focused row, or else of the current screen. @param {'logs' | 'shell'} tab */
 function openConsole(tab) {
-  const address = document.activeElement?.closest('main a')?.getAttribute('href') ?? currentPath();
-  const [path = '', search] = address.split('?');
-  const replica = new URLSearchParams(search).get('logs') ?? '';
+  const address = document.activeElement?.closest("main a")?.getAttribute("href") ?? currentPath();
+  const [path = "", search] = address.split("?");
+  const replica = new URLSearchParams(search).get("logs") ?? "";
   if (/^#\/(service|stack|group|machine)\//.test(path)) go(`${path}?${new URLSearchParams({ [tab]: replica })}`);
 }
 
 /** A click on a row opens its screen, and a click on a replica opens its logs. @param {MouseEvent} event */
 function onClick(event) {
   const { target } = event;
-  if (target === byId('skip')) {
+  if (target === byId("skip")) {
     event.preventDefault();
-    byId('main').focus();
+    byId("main").focus();
   }
-  if (!(target instanceof Element) || target.closest('a, button, input, select, summary')) return;
-  const address = target.closest('[data-href]')?.getAttribute('data-href');
+  if (!(target instanceof Element) || target.closest("a, button, input, select, summary")) return;
+  const address = target.closest("[data-href]")?.getAttribute("data-href");
   if (!address || String(getSelection())) return;
   const replica = replicaAt(target);
-  go(replica ? href('service', replica.service, { logs: replica.id }) : address);
+  go(replica ? href("service", replica.service, { logs: replica.id }) : address);
 }
 
 /** Nothing is redrawn between the press of a mouse button and its click. @param {AbortSignal} signal */
@@ -89,10 +89,10 @@ function pauseWhilePressed(signal) {
   const options = { signal, capture: true };
   const resume = () => setTimeout(() => store.setPaused(false));
   // The menu of a <select> swallows the release of the button.
-  addEventListener('pointerdown', ({ target }) => store.setPaused(!(target instanceof HTMLSelectElement)), options);
-  addEventListener('pointermove', ({ buttons }) => buttons || store.setPaused(false), options);
-  for (const type of ['pointerup', 'pointercancel', 'contextmenu']) addEventListener(type, resume, options);
-  addEventListener('blur', resume, { signal });
+  addEventListener("pointerdown", ({ target }) => store.setPaused(!(target instanceof HTMLSelectElement)), options);
+  addEventListener("pointermove", ({ buttons }) => buttons || store.setPaused(false), options);
+  for (const type of ["pointerup", "pointercancel", "contextmenu"]) addEventListener(type, resume, options);
+  addEventListener("blur", resume, { signal });
 }
 
 /** @param {AbortSignal} signal */
@@ -100,26 +100,29 @@ function startTooltip(signal) {
   /** @type {EventTarget | null} */
   let pointed = null;
   /** @param {EventTarget | null} target */
-  const pointAt = (target) => drawTooltip((pointed = target));
-  addEventListener('pointerover', (event) => pointAt(event.pointerType === 'touch' ? null : event.target), { signal });
-  for (const type of ['hashchange', 'scroll', 'keydown']) addEventListener(type, () => pointAt(null), { signal });
+  const pointAt = (target) => {
+    pointed = target;
+    drawTooltip(target);
+  };
+  addEventListener("pointerover", (event) => pointAt(event.pointerType === "touch" ? null : event.target), { signal });
+  for (const type of ["hashchange", "scroll", "keydown"]) addEventListener(type, () => pointAt(null), { signal });
   store.subscribe(() => drawTooltip(pointed), signal);
 }
 
 /** @param {EventTarget | null} target */
 function drawTooltip(target) {
-  const tooltip = byId('tooltip');
+  const tooltip = byId("tooltip");
   const replica = replicaAt(target);
-  tooltip.toggleAttribute('hidden', !replica);
+  tooltip.toggleAttribute("hidden", !replica);
   if (!replica) return;
   const node = store.nodes.get(replica.node);
-  const state = ` ${STATE_LABELS[replica.state]}${node ? ` on ${node.name}` : ''}`;
-  const age = replica.sinceSeconds > 0 && [' · ', since(replica.sinceSeconds)];
-  const restarts = replica.restarts > 0 && ` · ${counted(replica.restarts, 'restart')}`;
+  const state = ` ${STATE_LABELS[replica.state]}${node ? ` on ${node.name}` : ""}`;
+  const age = replica.sinceSeconds > 0 && [" · ", since(replica.sinceSeconds)];
+  const restarts = replica.restarts > 0 && ` · ${counted(replica.restarts, "restart")}`;
   patch(
     tooltip,
-    h('p', null, h('strong', null, replica.id), state, h('span', { class: 'dim' }, age, restarts)),
-    replica.error && h('code', null, replica.error),
+    h("p", null, h("strong", null, replica.id), state, h("span", { class: "dim" }, age, restarts)),
+    replica.error && h("code", null, replica.error),
   );
   const { left, top, bottom } = /** @type {Element} */ (target).getBoundingClientRect();
   const height = tooltip.offsetHeight + TOOLTIP_MARGIN;

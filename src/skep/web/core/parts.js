@@ -1,71 +1,71 @@
 // Small parts that all screens share. A shape shows a state, and a colour shows who acts next.
 
-import { h, icon } from './dom.js';
-import { sum } from './format.js';
-import { href } from './router.js';
-import { store } from './store.js';
+import { h, icon } from "./dom.js";
+import { sum } from "./format.js";
+import { href } from "./router.js";
+import { store } from "./store.js";
 
 /** @import { Children, IconName, Props } from './dom.js' */
 /** @import { Attention, NodeSummary, ReplicaState, ReplicaSummary, ServiceSummary } from './schema.js' */
 
 /** @type {Record<Attention, string>} */
-export const ATTENTION_LABELS = { 'needs-you': 'Needs you', 'under-way': 'Under way', 'on-purpose': 'On purpose' };
+export const ATTENTION_LABELS = { "needs-you": "Needs you", "under-way": "Under way", "on-purpose": "On purpose" };
 
 /** @type {Record<ReplicaState, string>} */
 export const STATE_LABELS = {
-  running: 'running',
-  old: 'running an earlier release',
-  starting: 'starting',
-  waiting: 'waiting',
-  missing: 'missing',
-  dead: 'dead',
-  unhealthy: 'unhealthy',
-  unknown: 'unknown',
-  completed: 'completed',
+  running: "running",
+  old: "running an earlier release",
+  starting: "starting",
+  waiting: "waiting",
+  missing: "missing",
+  dead: "dead",
+  unhealthy: "unhealthy",
+  unknown: "unknown",
+  completed: "completed",
 };
 
 /** @type {Record<string, string>} */
-const AVAILABILITY_LABELS = { drain: 'drained', pause: 'paused' };
+const AVAILABILITY_LABELS = { drain: "drained", pause: "paused" };
 
 /** @type {Record<string, IconName>} */
 const NODE_ICONS = {
-  joining: 'under-way',
-  leaving: 'under-way',
-  down: 'lost',
-  lost: 'lost',
-  drained: 'on-purpose',
-  paused: 'on-purpose',
+  joining: "under-way",
+  leaving: "under-way",
+  down: "lost",
+  lost: "lost",
+  drained: "on-purpose",
+  paused: "on-purpose",
 };
 
 /** @param {string} state */
 export function stateSquare(state) {
-  return h('i', { class: `replica ${state}` });
+  return h("i", { class: `replica ${state}` });
 }
 
 /** A square with a tooltip. @param {ReplicaSummary} replica */
 export function replicaSquare(replica) {
-  return h('i', { class: `replica ${replica.state}`, key: replica.id });
+  return h("i", { class: `replica ${replica.state}`, key: replica.id });
 }
 
 /** The replica that a square stands for. @param {EventTarget | null} target */
 export function replicaAt(target) {
-  const isSquare = target instanceof HTMLElement && target.matches('.replica');
-  return isSquare ? store.replicas.get(target.dataset.key ?? '') : undefined;
+  const isSquare = target instanceof HTMLElement && target.matches(".replica");
+  return isSquare ? store.replicas.get(target.dataset.key ?? "") : undefined;
 }
 
 /** `2 running, 1 dead`. @param {ReplicaSummary[]} replicas */
 export function describeReplicas(replicas) {
   const byState = [...Map.groupBy(replicas, (replica) => replica.state)];
-  return byState.map(([state, { length }]) => `${length} ${STATE_LABELS[state]}`).join(', ') || 'no replicas';
+  return byState.map(([state, { length }]) => `${length} ${STATE_LABELS[state]}`).join(", ") || "no replicas";
 }
 
 /** `5/6` for a workload, stack or group, or `?/6` if its cluster cannot be read. @param {string} kind @param {string} id */
 export function readyCount(kind, id) {
-  const item = kind === 'workload' ? store.services.get(id) : kind === 'group' && store.groups.get(id);
-  const items = kind === 'stack' ? store.servicesOf(id) : item ? [item] : [];
+  const item = kind === "workload" ? store.services.get(id) : kind === "group" && store.groups.get(id);
+  const items = kind === "stack" ? store.servicesOf(id) : item ? [item] : [];
   if (!items.length) return null;
-  const ready = items.some((each) => store.isStale(each)) ? '?' : sum(items, (each) => each.ready);
-  return h('span', { class: `count ${store.attentionOf(kind, id)}` }, `${ready}/${sum(items, (each) => each.desired)}`);
+  const ready = items.some((each) => store.isStale(each)) ? "?" : sum(items, (each) => each.ready);
+  return h("span", { class: `count ${store.attentionOf(kind, id)}` }, `${ready}/${sum(items, (each) => each.desired)}`);
 }
 
 /** The name of a service without the prefix of its stack. @param {ServiceSummary} service */
@@ -75,26 +75,26 @@ export function nameInStack({ id, stack }) {
 
 /** A link to an item's screen, with its name as the text. @param {string} kind @param {string} id @param {Props} [props] */
 export function link(kind, id, props) {
-  const node = kind === 'node' || kind === 'machine' ? store.nodes.get(id) : undefined;
-  return h('a', { href: href(kind, id), ...props }, node?.name ?? id);
+  const node = kind === "node" || kind === "machine" ? store.nodes.get(id) : undefined;
+  return h("a", { href: href(kind, id), ...props }, node?.name ?? id);
 }
 
 /** The most important word about a node. Empty if it is ready and active. @param {NodeSummary} node */
 export function nodeStatus(node) {
-  if (node.state !== 'ready') return node.state;
-  return store.isStale(node) ? 'stale' : (AVAILABILITY_LABELS[node.availability] ?? '');
+  if (node.state !== "ready") return node.state;
+  return store.isStale(node) ? "stale" : (AVAILABILITY_LABELS[node.availability] ?? "");
 }
 
 /** A node's status with its icon. @param {NodeSummary} node */
 export function nodeBadge(node) {
   const status = nodeStatus(node);
-  if (!status) return h('span', { class: 'badge' }, h('span', null, 'ready'));
-  const attention = store.attentionOf('node', node.id) || (node.group && store.attentionOf('group', node.group));
-  const shape = icon(NODE_ICONS[status] ?? 'unknown', '', attention);
-  return h('span', { class: `badge ${attention}` }, shape, h('span', null, status));
+  if (!status) return h("span", { class: "badge" }, h("span", null, "ready"));
+  const attention = store.attentionOf("node", node.id) || (node.group && store.attentionOf("group", node.group));
+  const shape = icon(NODE_ICONS[status] ?? "unknown", "", attention);
+  return h("span", { class: `badge ${attention}` }, shape, h("span", null, status));
 }
 
 /** A message in place of a screen. @param {string} title @param {Children} children */
 export function emptyState(title, ...children) {
-  return h('section', { class: 'empty-state' }, h('h1', null, title), children);
+  return h("section", { class: "empty-state" }, h("h1", null, title), children);
 }

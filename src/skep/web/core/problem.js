@@ -1,11 +1,11 @@
 // One problem as a row: its subject, cause, age, next steps and actions.
 
-import { h, icon } from './dom.js';
-import { capitalized } from './format.js';
-import { ATTENTION_LABELS, link, readyCount } from './parts.js';
-import { href } from './router.js';
-import { store } from './store.js';
-import { countdown, localTimes, since } from './time.js';
+import { h, icon } from "./dom.js";
+import { capitalized } from "./format.js";
+import { ATTENTION_LABELS, link, readyCount } from "./parts.js";
+import { href } from "./router.js";
+import { store } from "./store.js";
+import { countdown, localTimes, since } from "./time.js";
 
 /** @import { Child } from './dom.js' */
 /** @import { ProblemView } from './schema.js' */
@@ -18,83 +18,83 @@ export function problemRow(problem, button) {
   if (problem.resolvedSeconds) return resolvedRow(problem, problem.resolvedSeconds);
   const steps = nextSteps(problem);
   return h(
-    'li',
-    { class: 'problem', key: problem.id },
+    "li",
+    { class: "problem", key: problem.id },
     icon(problem.attention, ATTENTION_LABELS[problem.attention]),
     subject(problem),
     cause(problem),
-    h('div', { class: 'problem-age dim' }, problem.sinceSeconds > 0 && ['for ', since(problem.sinceSeconds)]),
-    h('div', { class: 'problem-next' }, steps.length ? steps : advice(problem, Boolean(button))),
-    h('div', { class: 'problem-actions' }, logsLink(problem), button),
+    h("div", { class: "problem-age dim" }, problem.sinceSeconds > 0 && ["for ", since(problem.sinceSeconds)]),
+    h("div", { class: "problem-next" }, steps.length ? steps : advice(problem, Boolean(button))),
+    h("div", { class: "problem-actions" }, logsLink(problem), button),
   );
 }
 
 /** The next automatic steps, each with its countdown. @param {ProblemView} problem */
 export function nextSteps({ next, nextAtSeconds, then, thenAtSeconds }) {
   /** @param {number} at */
-  const when = (at) => at > 0 && store.online && [' ', countdown(at)];
-  const steps = next ? [h('p', null, capitalized(next), when(nextAtSeconds))] : [];
-  return then ? [...steps, h('p', { class: 'dim' }, `Then ${then}`, when(thenAtSeconds))] : steps;
+  const when = (at) => at > 0 && store.online && [" ", countdown(at)];
+  const steps = next ? [h("p", null, capitalized(next), when(nextAtSeconds))] : [];
+  return then ? [...steps, h("p", { class: "dim" }, `Then ${then}`, when(thenAtSeconds))] : steps;
 }
 
 /** @param {ProblemView} problem @param {number} resolvedSeconds */
 function resolvedRow(problem, resolvedSeconds) {
   return h(
-    'li',
-    { class: 'problem resolved', key: problem.id },
-    icon('ok'),
+    "li",
+    { class: "problem resolved", key: problem.id },
+    icon("ok"),
     subject(problem),
-    h('div', { class: 'problem-cause' }, h('p', null, `Resolved: ${localTimes(problem.cause)}`)),
-    h('div', { class: 'problem-age' }, since(resolvedSeconds, ' ago')),
+    h("div", { class: "problem-cause" }, h("p", null, `Resolved: ${localTimes(problem.cause)}`)),
+    h("div", { class: "problem-age" }, since(resolvedSeconds, " ago")),
   );
 }
 
 /** @param {ProblemView} problem */
 function subject({ kind, subject: id, name }) {
-  const hasScreen = kind === 'node' ? store.nodes.has(id) : kind !== 'cluster';
-  const type = (kind === 'node' && store.nodes.get(id)?.role) || kind;
+  const hasScreen = kind === "node" ? store.nodes.has(id) : kind !== "cluster";
+  const type = (kind === "node" && store.nodes.get(id)?.role) || kind;
   return h(
-    'div',
-    { class: 'problem-subject' },
-    hasScreen ? h('a', { class: 'row', href: href(kind, id) }, name) : h('span', null, name),
-    kind !== 'workload' && h('span', { class: 'dim' }, type),
+    "div",
+    { class: "problem-subject" },
+    hasScreen ? h("a", { class: "row", href: href(kind, id) }, name) : h("span", null, name),
+    kind !== "workload" && h("span", { class: "dim" }, type),
     readyCount(kind, id),
   );
 }
 
 /** @param {ProblemView} problem */
 function cause(problem) {
-  const services = problem.services.filter((id) => problem.kind !== 'workload' || id !== problem.subject);
+  const services = problem.services.filter((id) => problem.kind !== "workload" || id !== problem.subject);
   const nodes = problem.nodes.filter((id) => id !== problem.subject && store.nodes.has(id));
   return h(
-    'div',
-    { class: 'problem-cause' },
-    h('p', null, capitalized(localTimes(problem.cause))),
-    problem.error && h('code', null, problem.error),
-    nameList('On ', nodes, (id) => link('node', id)),
-    nameList('Affects ', services, (id) => [link('workload', id), ' ', readyCount('workload', id)?.textContent]),
+    "div",
+    { class: "problem-cause" },
+    h("p", null, capitalized(localTimes(problem.cause))),
+    problem.error && h("code", null, problem.error),
+    nameList("On ", nodes, (id) => link("node", id)),
+    nameList("Affects ", services, (id) => [link("workload", id), " ", readyCount("workload", id)?.textContent]),
   );
 }
 
 /** @param {string} label @param {string[]} ids @param {(id: string) => Child} draw */
 function nameList(label, ids, draw) {
-  const names = ids.slice(0, NAMES_SHOWN).map((id, index) => [index > 0 && ', ', draw(id)]);
+  const names = ids.slice(0, NAMES_SHOWN).map((id, index) => [index > 0 && ", ", draw(id)]);
   const more = ids.length - names.length;
-  return ids.length > 0 && h('p', { class: 'dim' }, label, names, more > 0 && ` and ${more} more`);
+  return ids.length > 0 && h("p", { class: "dim" }, label, names, more > 0 && ` and ${more} more`);
 }
 
 /** @param {ProblemView} problem @param {boolean} hasButton */
 function advice(problem, hasButton) {
   return [
-    problem.advice && h('p', null, capitalized(problem.advice)),
-    !hasButton && problem.command && h('code', null, problem.command),
+    problem.advice && h("p", null, capitalized(problem.advice)),
+    !hasButton && problem.command && h("code", null, problem.command),
   ];
 }
 
 /** @param {ProblemView} problem */
 function logsLink({ kind, subject: id, attention }) {
-  if (kind !== 'workload' || attention !== 'needs-you') return null;
-  const failed = store.replicasByService.get(id).find(({ state }) => state === 'dead' || state === 'unhealthy');
-  const address = href(kind, id, { logs: failed?.id ?? '' });
-  return h('a', { class: 'problem-logs', href: address, 'aria-label': `Logs of ${id}` }, 'Logs');
+  if (kind !== "workload" || attention !== "needs-you") return null;
+  const failed = store.replicasByService.get(id).find(({ state }) => state === "dead" || state === "unhealthy");
+  const address = href(kind, id, { logs: failed?.id ?? "" });
+  return h("a", { class: "problem-logs", href: address, "aria-label": `Logs of ${id}` }, "Logs");
 }

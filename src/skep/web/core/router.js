@@ -1,13 +1,13 @@
 // Shows the screen that the address names: `#/SCREEN/ARGUMENT?QUERY`.
 
-import { byId } from './dom.js';
+import { byId } from "./dom.js";
 
 /** @typedef {{render(argument: string, signal: AbortSignal): HTMLElement}} Screen */
 /** @typedef {{label: string, href?: string}} Breadcrumb */
 /** @typedef {{scrollY: number, link: string, index: number}} Position The focus is on the `index`th such link. */
 
 /** @type {Record<string, string>} */
-const SCREEN_OF_KIND = { workload: 'service', node: 'machine' };
+const SCREEN_OF_KIND = { workload: "service", node: "machine" };
 
 /** Dispatches `breadcrumbs` when they change. */
 export const routerEvents = new EventTarget();
@@ -24,8 +24,8 @@ let visit = new AbortController();
 
 /** The address of an item's screen. @param {string} kind @param {string} id @param {Record<string, string>} [params] */
 export function href(kind, id, params) {
-  const argument = encodeURIComponent(id).replaceAll('%2F', '/');
-  return `#/${SCREEN_OF_KIND[kind] ?? kind}${id && '/'}${argument}${params ? `?${new URLSearchParams(params)}` : ''}`;
+  const argument = encodeURIComponent(id).replaceAll("%2F", "/");
+  return `#/${SCREEN_OF_KIND[kind] ?? kind}${id && "/"}${argument}${params ? `?${new URLSearchParams(params)}` : ""}`;
 }
 
 /** @param {string} hash */
@@ -36,12 +36,12 @@ export function go(hash) {
 
 /** Return to the screen from which the current one was opened. */
 export function goBack() {
-  go(trail.at(-1)?.path ?? '#/');
+  go(trail.at(-1)?.path ?? "#/");
 }
 
 /** The address without its query. */
 export function currentPath() {
-  return /^#\/[^?]*/.exec(location.hash)?.[0] ?? '#/';
+  return /^#\/[^?]*/.exec(location.hash)?.[0] ?? "#/";
 }
 
 export function query() {
@@ -55,20 +55,20 @@ export function query() {
  */
 export function onQueryChange(listener, signal) {
   queryListeners.add(listener);
-  signal.addEventListener('abort', () => queryListeners.delete(listener));
+  signal.addEventListener("abort", () => queryListeners.delete(listener));
 }
 
 /** @param {Breadcrumb[]} items The last one is also the title of the tab. */
 export function setBreadcrumbs(items) {
   breadcrumbs = items;
-  routerEvents.dispatchEvent(new Event('breadcrumbs'));
+  routerEvents.dispatchEvent(new Event("breadcrumbs"));
 }
 
 /** @param {(name: string) => Promise<Screen>} loadScreen @param {AbortSignal} signal Stops the router. */
 export function startRouter(loadScreen, signal) {
-  history.scrollRestoration = 'manual';
-  signal.addEventListener('abort', () => visit.abort());
-  addEventListener('hashchange', () => navigate(loadScreen, signal), { signal });
+  history.scrollRestoration = "manual";
+  signal.addEventListener("abort", () => visit.abort());
+  addEventListener("hashchange", () => navigate(loadScreen, signal), { signal });
   return navigate(loadScreen, signal);
 }
 
@@ -77,8 +77,8 @@ async function navigate(loadScreen, signal) {
   const { hash } = location;
   const path = currentPath();
   if (path === shownPath && queryListeners.size) return go(hash);
-  const [, first, ...rest] = path.split('/');
-  const name = first || 'overview';
+  const [, first, ...rest] = path.split("/");
+  const name = first || "overview";
   const screen = await loadScreen(name);
   if (hash !== location.hash || signal.aborted) return;
   const isFirst = shownPath === null;
@@ -86,11 +86,11 @@ async function navigate(loadScreen, signal) {
   visit.abort();
   visit = new AbortController();
   setBreadcrumbs([]);
-  const main = byId('main');
+  const main = byId("main");
   main.className = `screen-${name}`;
-  main.replaceChildren(screen.render(decode(rest.join('/')), visit.signal));
+  main.replaceChildren(screen.render(decode(rest.join("/")), visit.signal));
   if (!isFirst) restorePosition(position);
-  /** @type {HTMLElement | null} */ (main.querySelector('[data-autofocus]'))?.focus();
+  /** @type {HTMLElement | null} */ (main.querySelector("[data-autofocus]"))?.focus();
 }
 
 /** @param {string} text */
@@ -106,8 +106,8 @@ function decode(text) {
 function updateTrail(path) {
   if (shownPath !== null) {
     const focused = document.activeElement;
-    const link = focused?.closest('main a')?.getAttribute('href') ?? path;
-    const index = linksTo(link).findIndex((each) => each === focused);
+    const link = focused?.closest("main a")?.getAttribute("href") ?? path;
+    const index = linksTo(link).indexOf(focused);
     trail.push({ path: shownPath, position: { scrollY, link, index } });
   }
   shownPath = path;
@@ -117,13 +117,13 @@ function updateTrail(path) {
 
 /** @param {string} address */
 function linksTo(address) {
-  return [...byId('main').querySelectorAll('a')].filter((link) => link.getAttribute('href') === address);
+  return [...byId("main").querySelectorAll("a")].filter((link) => link.getAttribute("href") === address);
 }
 
 /** @param {Position} [position] */
 function restorePosition(position) {
   scrollTo(0, position?.scrollY ?? 0);
-  if (document.activeElement === byId('find')) return;
+  if (document.activeElement === byId("find")) return;
   const links = position ? linksTo(position.link) : [];
-  (links[position?.index ?? 0] ?? links.at(-1) ?? byId('main')).focus({ preventScroll: true });
+  (links[position?.index ?? 0] ?? links.at(-1) ?? byId("main")).focus({ preventScroll: true });
 }

@@ -1,3 +1,4 @@
+// biome-ignore-all format: generated
 // The objects of the HTTP API. Generated from OpenAPI by `python -m tests.web.schema`: do not edit.
 
 export interface ActionView {
@@ -188,6 +189,17 @@ export interface KeyView {
   unprovenSeconds: number;
   givenUp: boolean;
   stack: string;
+}
+
+export interface Link {
+  url: string;
+  role: "admin" | "viewer";
+}
+
+export interface LinkBody {
+  role: "admin" | "viewer";
+  uid?: number | null;
+  rotate?: boolean;
 }
 
 export interface MemberView {
@@ -400,6 +412,14 @@ export interface ServiceSummary {
   generation: number;
   previousImage: string;
   stack: string;
+}
+
+export interface Session {
+  name: string;
+  role: "admin" | "viewer";
+  hostname: string;
+  controller: string;
+  version: string;
 }
 
 export interface StackDeployBody {

@@ -6,9 +6,9 @@ const unsaved = new Map();
 /** @param {string} name */
 export function load(name) {
   try {
-    return unsaved.get(name) ?? localStorage.getItem(`skep.${name}`) ?? '';
+    return unsaved.get(name) ?? localStorage.getItem(`skep.${name}`) ?? "";
   } catch {
-    return '';
+    return "";
   }
 }
 

@@ -1,7 +1,7 @@
 // The page's copy of the server's overview and events, with indexes. Listeners learn which items have changed.
 
-import { patch } from './dom.js';
-import { sortedBy } from './format.js';
+import { patch } from "./dom.js";
+import { sortedBy } from "./format.js";
 
 /** @import { Child } from './dom.js' */
 /** @import { Attention, ClusterSummary, Event, GroupSummary, NodeSummary, Overview } from './schema.js' */
@@ -16,8 +16,8 @@ import { sortedBy } from './format.js';
  */
 
 /** @type {Attention[]} Most urgent first. */
-export const ATTENTIONS = ['needs-you', 'under-way', 'on-purpose'];
-const HEALTHY_STATES = new Set(['running', 'old', 'completed']);
+export const ATTENTIONS = ["needs-you", "under-way", "on-purpose"];
+const HEALTHY_STATES = new Set(["running", "old", "completed"]);
 const RESOLVED_MS = 20_000;
 const EVENTS_KEPT = 1000;
 
@@ -79,7 +79,7 @@ class Store {
   events = [];
   /** Set before the first screen is drawn. */
   session = /** @type {Session} */ ({});
-  version = '';
+  version = "";
   online = true;
   /** The time at which the data was last known to be current. */
   currentAtSeconds = 0;
@@ -125,7 +125,7 @@ class Store {
    * @returns {Attention | ''}
    */
   attentionOf(kind, id) {
-    return this.problemsOf(kind, id).find((problem) => kind !== 'node' || problem.kind !== 'workload')?.attention ?? '';
+    return this.problemsOf(kind, id).find((problem) => kind !== "node" || problem.kind !== "workload")?.attention ?? "";
   }
 
   /** Whether the item's cluster cannot be read. @param {{cluster: string}} item */
@@ -137,7 +137,7 @@ class Store {
   subscribe(listener, signal) {
     /** @param {globalThis.Event} event */
     const onChange = (event) => listener(/** @type {CustomEvent<Change>} */ (event).detail);
-    this.#listeners.addEventListener('change', onChange, { signal });
+    this.#listeners.addEventListener("change", onChange, { signal });
   }
 
   /** While paused, changes are collected and listeners are not called. @param {boolean} paused */
@@ -182,7 +182,8 @@ class Store {
       for (const id of [...removed.replicas, ...replicas.map((replica) => replica.id)]) this.#removeReplica(id);
       for (const replica of replicas) this.#markChanged(replica);
     } else {
-      for (const each of [this.replicas, this.replicasByService, this.replicasByNode, this.unhealthyByNode]) each.clear();
+      for (const each of [this.replicas, this.replicasByService, this.replicasByNode, this.unhealthyByNode])
+        each.clear();
     }
     for (const replica of replicas) {
       this.replicas.set(replica.id, replica);
@@ -231,21 +232,21 @@ class Store {
 
   /** @param {ProblemView} problem */
   #subjectsOf({ kind, subject, services, nodes }) {
-    const workloads = kind === 'workload' ? [subject, ...services] : services;
-    const groups = kind === 'node' ? [this.nodes.get(subject)?.group ?? ''] : [];
+    const workloads = kind === "workload" ? [subject, ...services] : services;
+    const groups = kind === "node" ? [this.nodes.get(subject)?.group ?? ""] : [];
     return [
       { kind, id: subject },
-      ...workloads.map((id) => ({ kind: 'workload', id })),
-      ...workloads.map((id) => ({ kind: 'stack', id: this.services.get(id)?.stack ?? '' })),
-      ...nodes.map((id) => ({ kind: 'node', id })),
-      ...groups.map((id) => ({ kind: 'group', id })),
+      ...workloads.map((id) => ({ kind: "workload", id })),
+      ...workloads.map((id) => ({ kind: "stack", id: this.services.get(id)?.stack ?? "" })),
+      ...nodes.map((id) => ({ kind: "node", id })),
+      ...groups.map((id) => ({ kind: "group", id })),
     ];
   }
 
   /** The IDs of the problems that this wider one replaces. They are not resolved. @param {ProblemView} problem */
   #coveredBy(problem) {
-    if (problem.kind === 'workload') return [];
-    const failed = problem.attention === 'on-purpose' ? [] : problem.nodes;
+    if (problem.kind === "workload") return [];
+    const failed = problem.attention === "on-purpose" ? [] : problem.nodes;
     return [
       ...problem.services.map((id) => `workload/${id}`),
       ...failed.flatMap((id) => [`node/${id}`, `group/${this.nodes.get(id)?.group}`]),
@@ -272,7 +273,7 @@ class Store {
       const detail = this.#change;
       this.#change = emptyChange();
       this.#hasChange = false;
-      this.#listeners.dispatchEvent(new CustomEvent('change', { detail }));
+      this.#listeners.dispatchEvent(new CustomEvent("change", { detail }));
     });
   }
 }

@@ -1,6 +1,6 @@
 // Ages and countdowns by the server's clock, in seconds. One timer keeps all of them current.
 
-import { h } from './dom.js';
+import { h } from "./dom.js";
 
 let clockOffset = 0;
 
@@ -22,19 +22,19 @@ export function elapsed(seconds) {
 
 /** @param {number} value */
 function twoDigits(value) {
-  return String(value).padStart(2, '0');
+  return String(value).padStart(2, "0");
 }
 
 /** The local time of day: `14:05:09`. @param {number} at */
 export function clock(at) {
   const date = new Date(at * 1000);
-  return [date.getHours(), date.getMinutes(), date.getSeconds()].map(twoDigits).join(':');
+  return [date.getHours(), date.getMinutes(), date.getSeconds()].map(twoDigits).join(":");
 }
 
 /** The local date and time: `2026-03-01 14:05:09`. @param {number} at */
 export function timestamp(at) {
   const date = new Date(at * 1000);
-  return `${[date.getFullYear(), date.getMonth() + 1, date.getDate()].map(twoDigits).join('-')} ${clock(at)}`;
+  return `${[date.getFullYear(), date.getMonth() + 1, date.getDate()].map(twoDigits).join("-")} ${clock(at)}`;
 }
 
 /** Convert the UTC time after `next try at` in a message to the local time of day. @param {string} text */
@@ -45,28 +45,28 @@ export function localTimes(text) {
 /** @param {number} at */
 function remaining(at) {
   const seconds = Math.ceil(at - now());
-  if (seconds <= 0) return 'now';
+  if (seconds <= 0) return "now";
   return seconds < 3600 ? `in ${Math.floor(seconds / 60)}:${twoDigits(seconds % 60)}` : `at ${clock(at).slice(0, 5)}`;
 }
 
 /** The time that has passed: `12 min`. @param {number} at @param {string} [suffix] */
-export function since(at, suffix = '') {
-  return h('time', { 'data-since': at, title: timestamp(at) }, elapsed(now() - at), suffix);
+export function since(at, suffix = "") {
+  return h("time", { "data-since": at, title: timestamp(at) }, elapsed(now() - at), suffix);
 }
 
 /** The time that remains: `in 1:18`, or `at 14:05` from an hour on. @param {number} at */
 export function countdown(at) {
-  return h('time', { class: 'countdown', 'data-until': at, title: timestamp(at) }, remaining(at));
+  return h("time", { class: "countdown", "data-until": at, title: timestamp(at) }, remaining(at));
 }
 
 export function startClock() {
   setInterval(updateTimes, 1000);
-  document.addEventListener('visibilitychange', updateTimes);
+  document.addEventListener("visibilitychange", updateTimes);
 }
 
 function updateTimes() {
   if (document.hidden) return;
-  for (const element of document.querySelectorAll('time[data-since], time[data-until]')) {
+  for (const element of document.querySelectorAll("time[data-since], time[data-until]")) {
     const { dataset, firstChild } = /** @type {HTMLElement} */ (element);
     const text = dataset.since ? elapsed(now() - Number(dataset.since)) : remaining(Number(dataset.until));
     if (firstChild && firstChild.nodeValue !== text) firstChild.nodeValue = text;
