@@ -145,6 +145,7 @@ missing_test_packages() {
   has vagrant || echo vagrant
   has shellcheck || echo shellcheck
   has chromium || printf '%s\n' chromium fonts-inter fonts-dejavu-core
+  has pk12util || echo libnss3-tools
   has npm || echo npm
 }
 

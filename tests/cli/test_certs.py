@@ -7,9 +7,10 @@ import time
 from pathlib import Path
 
 import pytest
+from cryptography.hazmat.primitives.serialization import pkcs12
 
 from skep.certificates.ca import DAY_S, Use, wanted
-from skep.certificates.folder import CertificateFolder
+from skep.certificates.folder import CertificateFolder, certs_in
 from tests.cli.shell import PROGRAM, Result, check_golden
 from tests.cli.test_plugins import _environ as environ_of
 
@@ -80,6 +81,25 @@ def test_json_says_all_of_it(folder: Path) -> None:
 @pytest.mark.parametrize("command", ["ca", "server", "client", "renew", "ls"])
 def test_help(folder: Path, command: str) -> None:
     check_golden(f"certs-{command}-help", skep(folder, command, "--help").out)
+
+
+def test_export_writes_only_usable_client_certificates(folder: Path, tmp_path: Path) -> None:
+    certificates, file, now_s = CertificateFolder(folder), tmp_path / "ann.p12", time.time()
+    certificates.make_ca(now_s - 9 * DAY_S, 30)
+    for name, use, age_days in (("ann", Use.CLIENT, 0), ("old", Use.CLIENT, 5), ("node-1", Use.SERVER, 0)):
+        certificates.make(name, wanted(name, (use,)), now_s - age_days * DAY_S, 2)
+    file.write_text("keep")
+    for name, error in {"old": "expired", "node-1": "server certificate", "bob": "no such", "ann": "--force"}.items():
+        result = skep(folder, "export", name, str(file))
+        assert (result.code, error in result.err, file.read_text()) == (1, True, "keep"), result.err
+
+    exported = json.loads(skep(folder, "export", "ann", "--force", "-o", "json", limits=f"cd {tmp_path}").out)
+    key, cert, _ = pkcs12.load_key_and_certificates(file.read_bytes(), exported["password"].encode())
+    assert [cert] == certs_in(folder / "ann" / "cert.pem")
+    assert key is not None
+    assert (exported["path"], file.stat().st_mode & 0o777) == (str(file), 0o600)
+    with pytest.raises(ValueError, match="password"):
+        pkcs12.load_key_and_certificates(file.read_bytes(), None)
 
 
 def test_a_folder_of_ones_own(folder: Path, tmp_path: Path) -> None:

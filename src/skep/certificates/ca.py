@@ -14,6 +14,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
+from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from skep.model.errors import Fault, InvalidError, RefusedError
@@ -76,6 +77,16 @@ class Pair:
         return self.key.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
+
+    def as_pkcs12(self, name: str, password: str) -> bytes:
+        """Both in one encrypted file. Uses 3DES, because older versions of macOS, iOS and Android cannot import AES."""
+        encryption = (
+            serialization.PrivateFormat.PKCS12.encryption_builder()
+            .key_cert_algorithm(pkcs12.PBES.PBESv1SHA1And3KeyTripleDESCBC)
+            .hmac_hash(hashes.SHA1())
+            .build(password.encode())
+        )
+        return pkcs12.serialize_key_and_certificates(name.encode(), self.key, self.cert, None, encryption)
 
 
 def wanted(name: str, uses: tuple[Use, ...], role: str = "", addresses: tuple[str, ...] = ()) -> Wanted:

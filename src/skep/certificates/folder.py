@@ -294,6 +294,21 @@ class CertificateFolder:
             replace_files(self.path / name, _of_pair(pair, authority))
         return [self._listed(name, now_s, self._trusted()) for name in pairs]
 
+    def export(self, name: str, path: Path, password: str, now_s: float, *, force: bool = False) -> None:
+        """Writes a client certificate and its key as PKCS #12. Raises RefusedError if a server would reject it."""
+        cert, _ = self._old(name)
+        listed = self._listed(name, now_s, self._trusted())
+        if listed.state != "valid":
+            raise RefusedError(f"the certificate {name} is {listed.state} ({listed.fault}): see `skep certs ls`")
+        if not is_for(cert, Use.CLIENT):
+            raise RefusedError(
+                f"{name} is a server certificate: create one for a browser with `skep certs client NAME`"
+            )
+        if os.path.lexists(path) and not force:
+            raise RefusedError(f"{path} already exists: use --force to replace it")
+        content = Pair(cert, key_in(self.path / name / KEY)).as_pkcs12(name, password)
+        replace_files(path.parent, {path.name: (content, MODES[KEY])})
+
     def names(self) -> list[str]:
         """The sorted certificate names; empty if the directory is missing."""
         try:

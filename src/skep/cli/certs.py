@@ -112,6 +112,28 @@ def renew(names: tuple[str, ...], folder: str | None, days: int | None, form: st
     _report(made, form, "renewed", f"There are no certificates in {place.path}.")
 
 
+def export(name: str, file: str | None, folder: str | None, force: bool, form: str) -> None:
+    """Export a client certificate for a browser.
+
+    Writes the certificate and its key to a PKCS #12 file, NAME.p12 by default, and prints the file's random password.
+    Import the file into a browser to use the web page over TLS.
+
+    \b
+    Examples:
+      skep certs export ann
+      skep certs export dashboard /srv/share/dashboard.p12
+    """
+    import secrets  # noqa: PLC0415 - slow to import
+    from pathlib import Path  # noqa: PLC0415
+
+    path = os.path.abspath(os.path.expanduser(file or f"{name}.p12"))
+    password = "-".join(secrets.token_hex(2) for _ in range(6))
+    with ServerErrors():
+        _open_folder(folder).export(name, Path(path), password, time.time(), force=force)
+    view = {"name": name, "path": path, "password": password}
+    emit(view, form, lambda: [f"exported {name} to {path}", f"password: {password}"])
+
+
 def ls(folder: str | None, within_days: int | None, form: str) -> None:
     """List certificates with their roles and expiry dates.
 
