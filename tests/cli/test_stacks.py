@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from skep.cli import click_parser, commands, stack_tables, tables, wait
+from skep.cli import click_parser, commands, stack_files, stack_tables, tables, wait
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
@@ -49,7 +49,7 @@ class StackFront(FrontDouble):
     """Parses the files that it receives, and answers with `effects`."""
 
     def __init__(self) -> None:
-        replica = MemberView("t1", "shop_web.1", "running", "healthy", node="worker-1")
+        replica = MemberView("t1", "shop_web.1", "running", "healthy", node="worker-1", image="web:1@sha256:ab")
         web = replace(WORKLOAD, key="workload/shop_web", name="shop_web", stack="shop", members=(replica,))
         super().__init__([STACK, web])
         self.containers.workloads = {"shop_web", "shop_db"}
@@ -187,7 +187,10 @@ def test_wait_and_delete_need_no_variables(shell: Shell, front: StackFront) -> N
 
 
 def test_a_plan_shows_fields_restarts_and_totals(shell: Shell, front: StackFront) -> None:
-    fields = (FieldView("Image", "changed", "web:1\x1b", "web:2"), FieldView("Env.TOKEN", "added", secret=True))
+    fields = (
+        FieldView("Image", "changed", "web:1\x1b", "web:2", file_key="image"),
+        FieldView("Env.TOKEN", "added", secret=True, file_key="environment.TOKEN"),
+    )
     front.effects = StackPlanView(
         (
             ServicePlanView("shop_db", "unchanged", replicas=1),
@@ -255,6 +258,30 @@ def test_the_servers_errors_get_a_file_and_line(
         "more.yml:4: services.web.eu.ports: wrong",
         "stack.yml, more.yml: wrong",
     ]
+
+
+@pytest.mark.parametrize("plain_engine", [False, True])
+def test_only_a_swarm_gets_the_warnings_about_swarms(shell: Shell, front: StackFront, plain_engine: bool) -> None:
+    Path("stack.yml").write_text("services:\n  web: {image: web, privileged: true, build: .}")
+    front.effects = StackPlanView(plain_engine=plain_engine)
+    for result in (shell.skep(*DEPLOY), shell.skep(*DEPLOY, "--dry-run")):
+        assert (result.err.count("web.build"), result.err.count("on a Swarm")) == (1, 0 if plain_engine else 1)
+
+
+def test_an_empty_secret_is_reported_once(shell: Shell, front: StackFront, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(files: Sequence[SourceFile], options: ApplyOptions) -> None:
+        raise InvalidError([Fault("must have at least 1 byte", "secrets.key", files[0].name)])
+
+    monkeypatch.setattr(front, "plan", refuse)
+    Path("key").touch()
+    Path("stack.yml").write_text("services: {web: {image: web, secrets: [key]}}\nsecrets: {key: {file: key}}")
+    assert shell.skep(*DEPLOY, "--dry-run").err.count("secrets.key") == 1
+
+
+def test_render_prints_the_warnings_about_swarms(front: StackFront, capsys: pytest.CaptureFixture[str]) -> None:
+    Path("stack.yml").write_text("services: {web: {image: web, privileged: true}}")
+    stack_files.render(("stack.yml",), "shop", (), (), "json")
+    assert capsys.readouterr().err.count("ignored on a Swarm") == 1
 
 
 def test_the_list_names_orphaned_services(shell: Shell, front: StackFront) -> None:

@@ -222,7 +222,7 @@ async def a_service_runs_its_tasks_until_it_is_removed(bed: Bed) -> None:
     assert await bed.manager.services({"name": [service]}) == []
 
 
-async def tasks_report_their_reservations(bed: Bed) -> None:
+async def tasks_report_their_reservations_and_image(bed: Bed) -> None:
     service = name()
     spec = service_spec(bed, service)
     spec["TaskTemplate"]["Resources"] = {"Reservations": {"NanoCPUs": 10**8, "MemoryBytes": 1 << 23}}
@@ -233,6 +233,7 @@ async def tasks_report_their_reservations(bed: Bed) -> None:
         return [task.reserved for task in await bed.manager.tasks(placed)] == [Compute(10**8, 1 << 23)]
 
     await until(reserved, True, within_s=WITHIN_S)
+    assert [task.image for task in await bed.manager.tasks(placed)] == [bed.image]
     await bed.manager.remove_service(id)
 
 
@@ -375,7 +376,7 @@ CHECKS: list[Check] = [
     of_two_who_write_the_swarms_labels_at_once_one_wins,
     a_worker_does_not_tell_the_swarms_labels,
     a_service_runs_its_tasks_until_it_is_removed,
-    tasks_report_their_reservations,
+    tasks_report_their_reservations_and_image,
     a_name_is_taken_once,
     a_spec_that_makes_no_sense_is_refused,
     an_outdated_version_of_a_service_is_a_conflict,

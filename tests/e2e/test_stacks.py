@@ -105,6 +105,7 @@ def test_the_example_stack_runs_and_shows_its_output(swarm: World) -> None:
     skep, folder = swarm.skep, str(QUICKSTART.parent / "shop")
     assert "2 services created" in skep.run("stack", "up", "-c", folder, "demo", "--detach=false", *LOCAL_IMAGES)
     assert [one["slot"] for one in skep.read("stack", "ps", "demo")] == ["demo_visitor.1", "demo_web.1", "demo_web.2"]
+    assert skep.run("stack", "ps", "demo").count(IMAGE) == 3
     eventually(lambda: "Welcome to the shop" in skep.run("stack", "logs", "demo"), True)
     assert skep.run("stack", "logs", "demo", "web") == ""
     skep.run("delete", "-f", folder, "--stack", "demo", *WAIT)

@@ -162,6 +162,7 @@ def shown_task(service: SimService, task: SimTask) -> Task:
         since_s=task.since_s,
         template=task.made_of,
         reserved=_reserved(task.made_of),
+        image=task.image,
     )
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from functools import reduce
 from typing import Any
 from unittest.mock import patch
 
@@ -225,10 +226,26 @@ async def test_fields_have_their_values_unless_they_may_be_secret(p: Project) ->
         "logging": {"driver": "splunk", "options": {"splunk-url": "hunter2"}},
     }
     plan = await p.deploy()
-    assert FieldView("Image", "changed", "web:1", "web:2") in plan.services[1].fields
-    assert FieldView("Env.A", "added", secret=True) in plan.services[1].fields
+    assert FieldView("Image", "changed", "web:1", "web:2", file_key="image") in plan.services[1].fields
+    assert FieldView("Env.A", "added", secret=True, file_key="environment.A") in plan.services[1].fields
     assert "hunter2" not in str(plan)
     assert plan.totals == StackTotalsView(configured=1, unchanged=1, restarted=1, restarts=3)
+
+
+@simulated
+async def test_fields_have_their_keys_in_the_stack_file(p: Project) -> None:
+    await p.deploy()
+    values = {
+        **dict.fromkeys(("command", "entrypoint", "labels.myName", "deploy.labels.myName", "logging.driver"), "a"),
+        **dict.fromkeys(("healthcheck.start_period", "stop_grace_period", "deploy.restart_policy.delay"), "7s"),
+        "deploy.resources.limits.memory": "1G",
+        "deploy.placement.max_replicas_per_node": 5,
+        "volumes": ["/data"],
+    }
+    for key, value in values.items():
+        *parents, name = key.split(".")
+        reduce(lambda section, parent: section.setdefault(parent, {}), parents, p.web)[name] = value
+    assert {one.file_key for one in (await p.send()).services[1].fields} == values.keys()
 
 
 @simulated
@@ -250,6 +267,7 @@ async def test_replicas_that_a_failed_rollout_spared_do_not_restart(p: Project) 
     p.web["image"] = "web:2"
     await p.send()
     await p.sim.clock.sleep(120)
+    assert {one.image for one in (await p.core.view(Key(Kind.WORKLOAD, "shop_web"))).members} == {"web:1", "web:2"}
     p.web["image"] = "web:1"
     assert 0 < (await p.deploy()).totals.restarts < 3
 
@@ -259,7 +277,9 @@ async def test_the_plan_compares_with_the_live_service(p: Project) -> None:
     await p.deploy()
     await p.core.scale(Key(Kind.WORKLOAD, "shop_web"), 1, "ann")
     await p.settle()
-    assert (await p.deploy()).services[1].fields == (FieldView("Replicas", "changed", "1", "3"),)
+    assert (await p.deploy()).services[1].fields == (
+        FieldView("Replicas", "changed", "1", "3", file_key="deploy.replicas"),
+    )
     assert p.change == "configured"
 
 

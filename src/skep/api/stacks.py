@@ -31,7 +31,7 @@ from skep.api.schemas import (
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
-from skep.model.views import ApplyOptions, ChangeView, KeyView, MemberView, PlanView
+from skep.model.views import ApplyOptions, ChangeView, KeyView, MemberView, PlanView, StackPlanView
 from skep.specs.parse import SourceFile, prepared
 from skep.specs.stack import request_text
 
@@ -124,7 +124,7 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
         options = ApplyOptions(Kind.STACK, body.adopt, why=body.why, if_generation=body.if_generation, logins=logins)
         with _located_errors(stack):
             (change,) = await front.apply([file], who(request), options)
-        return StackDeployResult(change, stack.warnings)
+        return StackDeployResult(change, _warnings(stack, change.stack))
 
     @router.post("/{name}/plan", response_model=answer(StackPlanResult), operation_id="plan_stack")
     async def plan(name: str, body: StackPlanBody) -> StackPlanResult:
@@ -132,7 +132,7 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
         file, stack = await read(name, body)
         with _located_errors(stack):
             (planned,) = await front.plan([file], ApplyOptions(Kind.STACK, body.adopt))
-        return StackPlanResult(planned, stack.warnings)
+        return StackPlanResult(planned, _warnings(stack, planned.stack))
 
     @router.post("/{name}/rollback/plan", response_model=answer(PlanView), operation_id="plan_stack_rollback")
     async def plan_rollback(name: str, body: RollbackBody) -> PlanView:
@@ -227,6 +227,10 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
     if NO_DIRECTORY in text:
         raise InvalidError([Fault("is required, because a bind mount has a relative path", "directory")])
     return prepared(SourceFile(paths[0], text)), stack
+
+
+def _warnings(stack: "Stack", plan: StackPlanView | None) -> tuple[Fault, ...]:
+    return stack.warnings_on(plain_engine=plan is not None and plan.plain_engine)
 
 
 @contextmanager

@@ -159,14 +159,17 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     """Send an apply, plan or check request. A stack needs more room and time than other specs."""
     if not any(file["text"].startswith(STACK_START) for file in body["files"]):
         return client.post(path, body)
+    from skep.cli.stack_files import warn_about_swarms, with_lines  # noqa: PLC0415 - only stacks need it
+
     try:
-        return client.post(f"{path}?large=true", body, STACK_TIMEOUT_S)
+        results = client.post(f"{path}?large=true", body, STACK_TIMEOUT_S)
     except Refusal as refusal:
         if not refusal.faults:
             raise
-        from skep.cli.stack_files import with_lines  # noqa: PLC0415 - only stacks need it
-
         raise with_lines(refusal, body["files"]) from refusal
+    if path != "/v1/check":
+        warn_about_swarms(body["files"], results)
+    return results
 
 
 def read_files(names: Sequence[str]) -> list[dict[str, str]]:

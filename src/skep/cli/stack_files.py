@@ -15,6 +15,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from skep.cli.tables import View
     from skep.specs.compose.reader import Stack
 
 DEFAULT_NAMES = tuple(
@@ -47,6 +48,7 @@ def render(
     from skep.specs.compose.reader import create_requests  # noqa: PLC0415 - slow to import
 
     stack = load_stack(split_commas(names), name, env_files=env_files, profiles=profiles)
+    _print_swarm_warnings(stack)
     emit(create_requests(stack.contents), form, list)
 
 
@@ -58,7 +60,10 @@ def load_stack(
     profiles: Sequence[str] = (),
     stdin: bytes | None = None,
 ) -> Stack:
-    """Read a stack from files, directories or `-`, and print its warnings. Pass `stdin` if it was already read."""
+    """Read a stack from files, directories or `-`. Pass `stdin` if it was already read.
+
+    Prints only the warnings that apply to every cluster, because the cluster's kind is not known yet.
+    """
     from skep.model.errors import InvalidError  # noqa: PLC0415 - slow to import
     from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host  # noqa: PLC0415
     from skep.specs.compose.reader import read_stack  # noqa: PLC0415
@@ -80,9 +85,15 @@ def load_stack(
     except InvalidError as error:
         heading = [f"{len(error.faults)} errors:"] if len(error.faults) > 1 else []
         raise Failure("\n".join(heading + [plain(str(fault)) for fault in error.faults])) from error
-    for warning in stack.warnings:
+    for warning in stack.warnings_on(plain_engine=True):
         _warn(str(warning))
     return stack
+
+
+def _print_swarm_warnings(stack: Stack) -> None:
+    for warning in stack.warnings:
+        if warning in stack.swarm_only:
+            _warn(str(warning))
 
 
 class StackRequestFile(dict[str, str]):
@@ -91,6 +102,14 @@ class StackRequestFile(dict[str, str]):
     def __init__(self, name: str, text: str, stack: Stack) -> None:
         super().__init__(name=name, text=text)
         self.stack = stack
+
+
+def warn_about_swarms(files: Sequence[dict[str, str]], results: Sequence[View]) -> None:
+    """Print the remaining warnings of the stacks that the server has planned for a Swarm."""
+    on_swarm = {one["key"] for one in results if one.get("stack") and not one["stack"]["plainEngine"]}
+    for file in files:
+        if isinstance(file, StackRequestFile) and f"stack/{file.stack.name}" in on_swarm:
+            _print_swarm_warnings(file.stack)
 
 
 def with_lines(refusal: Refusal, files: Sequence[dict[str, str]]) -> Refusal:

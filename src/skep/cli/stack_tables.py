@@ -86,8 +86,8 @@ DEFAULT_PARTS = frozenset({"UID=0", "GID=0", "Mode=0444"})
 
 def field_lines(field: View) -> list[str]:
     """Describe a changed field. For a list, show only the items that differ."""
-    name, change = field["field"], field["change"]
-    old, new = _value(name, field["old"]), _value(name, field["new"])
+    name, change = field.get("fileKey") or field["field"], field["change"]
+    old, new = _value(field["field"], field["old"]), _value(field["field"], field["new"])
     if field["secret"] or not (old or new):
         return [f"{name} {change}"]
     before, after = _entries(old), _entries(new)
@@ -113,7 +113,7 @@ def _item_lines(name: str, before: Sequence[str], after: Sequence[str]) -> Itera
 
 def _replacement(name: str, old: str, new: str) -> str:
     """`OLD -> NEW`. For a rotated config or secret, show only the names of the versions."""
-    prefix = f"{name.removesuffix('s')}Name="
+    prefix = f"{name.removesuffix('s').capitalize()}Name="
     differing = set(old.split()) ^ set(new.split())
     if len(differing) == 2 and all(part.startswith(prefix) for part in differing):
         return " -> ".join(part.removeprefix(prefix) for part in f"{old} {new}".split() if part in differing)
@@ -176,9 +176,19 @@ def services(found: Sequence[View]) -> Table:
     return Table(("NAME", "IMAGE", "READY", "STATE", "PORTS", "DETAIL"), rows)
 
 
-def replicas(found: Sequence[View]) -> Table:
-    """A line for each replica, as in `workload describe`."""
-    return tables.replicas({"kind": "workload", "conditions": (), "members": [{**one, "machine": ""} for one in found]})
+def replicas(found: Sequence[View], no_trunc: bool) -> Table:
+    """A line for each replica, as in `workload describe`, with its image."""
+    table = tables.replicas(
+        {"kind": "workload", "conditions": (), "members": [{**one, "machine": ""} for one in found]}
+    )
+    images = (one["image"] if no_trunc else _short_image(one["image"]) for one in found)
+    rows = tuple((*row[:2], image, *row[2:]) for row, image in zip(table.rows, images, strict=True))
+    return Table((*table.columns[:2], "IMAGE", *table.columns[2:]), rows)
+
+
+def _short_image(image: str) -> str:
+    """An image without its digest, or the start of its ID."""
+    return image.removeprefix("sha256:")[:12] if image.startswith("sha256:") else image.partition("@")[0]
 
 
 # --- History

@@ -34,7 +34,7 @@ def services(client: Client, name: str, selected: tuple[str, ...], quiet: bool, 
 def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_trunc: bool, form: str) -> None:
     """List the replicas of a stack.
 
-    Shows the node, state, restarts, next action and last error of each replica.
+    Shows the image, node, state, restarts, next action and last error of each replica.
 
     \b
     Examples:
@@ -49,7 +49,7 @@ def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_tru
     if quiet:
         say(*(plain(one["id"]) for one in found if one["id"]))
         return
-    table = stack_tables.replicas(found)
+    table = stack_tables.replicas(found, no_trunc)
     lines = table.lines() if no_trunc else show_whole(table)
     emit(found, form, lambda: lines if found else [f"No replicas. See `skep stack services {name}`."])
 

@@ -131,6 +131,7 @@ class _ContainerRows:
             detail=self._detail(member, ended),
             restarts=ended.count if ended else 0,
             last_error=self._error(member, ended),
+            image=found.container.image,
         )
         return with_next(view, self.look.of(member), self.now)
 
@@ -303,6 +304,7 @@ class _TaskRows:
             next=text,
             next_in_s=max(0.0, at_s - self.now.wall_s) if at_s else -1.0,
             next_at_s=at_s,
+            image=task.image,
         )
 
     def _next(self, task: Task, ended: Sequence[Task]) -> tuple[str, float]:

@@ -767,6 +767,7 @@ def read_task(answer: TaskAnswer) -> Task:
     """A task, with its host-mode ports only."""
     status = answer.status
     ports = (status.port_status.ports if status.port_status else None) or []
+    image, reserved = _image_and_reservations(bytes(answer.spec))
     return Task(
         id=answer.id,
         service_id=answer.service_id,
@@ -783,7 +784,8 @@ def read_task(answer: TaskAnswer) -> Task:
         created_s=unix_s(answer.created_at) if answer.created_at else 0.0,
         template=_hash_of_text(bytes(answer.spec)),
         placement=_hash_of_text(bytes(answer.spec), _PLACED),
-        reserved=_reserved(bytes(answer.spec)),
+        reserved=reserved,
+        image=image,
         job_iteration=answer.job_iteration.index if answer.job_iteration else None,
     )
 
@@ -792,17 +794,23 @@ class _TaskResources(Struct, rename="pascal"):
     reservations: _Compute | None = None
 
 
+class _TaskContainer(Struct, rename="pascal"):
+    image: str = ""
+
+
 class _TaskSpec(Struct, rename="pascal"):
+    container_spec: _TaskContainer | None = None
     resources: _TaskResources | None = None
 
 
 @lru_cache(maxsize=1024)
-def _reserved(spec: bytes) -> Compute:
+def _image_and_reservations(text: bytes) -> tuple[str, Compute]:
     try:
-        resources = json.decode(spec, type=_TaskSpec).resources
+        spec = json.decode(text, type=_TaskSpec)
     except msgspec.DecodeError:
-        return Compute()
-    return resources.reservations.read() if resources and resources.reservations else Compute()
+        return "", Compute()
+    reservations = spec.resources.reservations if spec.resources else None
+    return spec.container_spec.image if spec.container_spec else "", reservations.read() if reservations else Compute()
 
 
 _HASHED = ("ContainerSpec", "Resources", "Networks", "RestartPolicy", "LogDriver", "ForceUpdate")

@@ -149,6 +149,7 @@ class Task:
     placement: str = ""
     reserved: Compute = NO_COMPUTE
     job_iteration: int | None = None
+    image: str = ""
 
     @property
     def runs(self) -> bool:

@@ -20,6 +20,7 @@ class MemberView:
 
     `node`, `nodeId`, `nodeAddress` and `availability` (active, paused, draining or drained) describe the Swarm node
     of a machine or replica. `machine` is the ID of the machine that a replica runs on, if a group manages it.
+    `image` is the image that a replica was created from.
 
     The members of a stack are its services. `id` is the full name, and `slot` the name in the stack file. `life` is
     waiting, deploying, ready, completed, degraded, failed, taken-over (by another tool), removing, orphaned (no longer
@@ -47,6 +48,7 @@ class MemberView:
     node_address: str = ""
     availability: str = ""
     machine: str = ""
+    image: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,13 +140,14 @@ class ActionView:
 @dataclass(frozen=True, slots=True)
 class FieldView:
     """A changed spec field. `change` is added, changed or removed. `old` and `new` are plain text or JSON; both are
-    empty if the value is `secret`."""
+    empty if the value is `secret`. For a stack's service, `fileKey` is the field's key in a stack file, if any."""
 
     field: str
     change: str
     old: str = ""
     new: str = ""
     secret: bool = False
+    file_key: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,13 +215,23 @@ class StackTotalsView:
 @dataclass(frozen=True, slots=True)
 class StackPlanView:
     """The effects of deploying a stack, compared with the live cluster. `restores` is the generation that a rollback
-    returns to, or 0."""
+    returns to, or 0. `plainEngine`: the cluster is not a Swarm."""
 
     services: tuple[ServicePlanView, ...] = ()
     objects: tuple[ObjectPlanView, ...] = ()
     totals: StackTotalsView = StackTotalsView()
     notes: tuple[str, ...] = ()
     restores: int = 0
+    plain_engine: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class UnmanagedStackView:
+    """A stack that runs on a Swarm and that skep does not manage. `services` counts its services."""
+
+    name: str
+    cluster: str
+    services: int
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -35,6 +35,7 @@ from skep.planner.stack_service import (
 )
 from skep.ports import Engine
 from skep.specs.canonical import to_json
+from skep.specs.stack_keys import file_key
 from skep.store.documents import spec_of
 
 # --- Services
@@ -99,7 +100,7 @@ class ServicePreview:
         return ServicePlanView(
             spec.name,
             "adopted" if not is_managed else "configured" if change.fields else "unchanged",
-            tuple(map(_redacted, change.fields)),
+            _with_file_keys(map(_redacted, change.fields)),
             replicas,
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
             note="; ".join(filter(None, (note, warning))),
@@ -123,7 +124,7 @@ class ServicePreview:
                 if await self.reconciler.has_newer_image(stored):
                     restarts, note = kept, _TAG_MOVED
         change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
-        return ServicePlanView(spec.name, change, changed, replicas, restarts, note)
+        return ServicePlanView(spec.name, change, _with_file_keys(changed), replicas, restarts, note)
 
     async def _effects_on_found(self, survey: Survey, spec: WorkloadSpec) -> tuple[EffectView, ...]:
         """The effects on containers that were freed, or left by a lost state directory."""
@@ -188,6 +189,10 @@ def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_
         "the job runs again": is_job(live.spec) and change.restarts and not change.recreates,
     }
     return "; ".join(note for note, applies in notes.items() if applies)
+
+
+def _with_file_keys(changed: Iterable[FieldView]) -> tuple[FieldView, ...]:
+    return tuple(replace(one, file_key=file_key(one.field)) for one in changed)
 
 
 def _redacted(one: FieldView) -> FieldView:

@@ -143,7 +143,9 @@ class StackRequests:
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             notes += [] if is_new else [f"generation {before.generation} is still being deployed"]
-        view = StackPlanView(services, objects, totals(services), tuple(notes), restores)
+        view = StackPlanView(
+            services, objects, totals(services), tuple(notes), restores, survey.cluster.kind in CONTAINERS
+        )
         if before is None or not is_new:
             return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
         own = tuple(one for one in fields(before.spec, to_json(spec)) if _OWN_FIELD.match(one.field))

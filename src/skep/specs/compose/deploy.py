@@ -143,6 +143,6 @@ def _generic_resources(reservations: Section, gpus: Section | None, report: Repo
         count = gpus["count"] if isinstance(gpus.get("count"), int) else len(gpus.get("device_ids", ())) or 1
         specs.append(Section(gpus.place, kind=GPU_RESOURCE, value=count))
         message = f"on a Swarm, this reserves {count} of the generic resource {GPU_RESOURCE}"
-        report.warn(gpus.place, f"{message}; nodes must list it in node-generic-resources")
+        report.warn_on_swarm(gpus.place, f"{message}; nodes must list it in node-generic-resources")
     fields = {"kind": "Kind", "value": "Value"}
     return [{} if spec is None else {"DiscreteResourceSpec": renamed(spec, fields)} for spec in specs]

@@ -72,10 +72,14 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
         report.warn(service.at("tmpfs"), "on a plain Engine, options other than size, mode and ro are ignored")
     if service.get("restart") in ("no", "false"):
         fields["Restart"] = "none"
-        report.warn(service.at("restart"), "ignored on a Swarm; there, set deploy.restart_policy.condition to none")
+        report.warn_on_swarm(
+            service.at("restart"), "ignored on a Swarm; there, set deploy.restart_policy.condition to none"
+        )
     if bound := [port for port in service.get("ports", ()) if port.get("host_ip")]:
         for port in bound:
-            report.warn(port.place, "on a Swarm, the host address is ignored and the port is open on all addresses")
+            report.warn_on_swarm(
+                port.place, "on a Swarm, the host address is ignored and the port is open on all addresses"
+            )
         ports = [renamed(port, _PORT) for port in service["ports"]]
         if _is_valid("Ports", ports, service.at("ports"), report):
             fields["Ports"] = ports
@@ -103,10 +107,12 @@ def _simple_fields(service: Section, report: Report) -> Iterator[tuple[str, Json
             value = None
         if value is not None and _is_valid(field, value, service.at(key), report):
             hint = f"there, {_SWARM_ALTERNATIVES[key]}" if key in _SWARM_ALTERNATIVES else "it needs a plain Engine"
-            report.warn(service.at(key), f"ignored on a Swarm; {hint}")
+            report.warn_on_swarm(service.at(key), f"ignored on a Swarm; {hint}")
             yield field, value
         else:
-            report.warn(service.at(key), f"ignored on a Swarm, and refused on a plain Engine, which takes {supported}")
+            report.warn_on_swarm(
+                service.at(key), f"ignored on a Swarm, and refused on a plain Engine, which takes {supported}"
+            )
 
 
 def _is_valid(field: str, value: Json, place: Place, report: Report) -> bool:

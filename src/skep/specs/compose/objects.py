@@ -39,7 +39,9 @@ def networks(namespace: Namespace) -> tuple[JsonObject, ...]:
         if is_external(network):
             continue
         if network.get("driver") == "bridge":
-            namespace.report.warn(network.at("driver"), "on a Swarm, services can't use a bridge; remove this line")
+            namespace.report.warn_on_swarm(
+                network.at("driver"), "on a Swarm, services can't use a bridge; remove this line"
+            )
         name = namespace.name(key, network)
         bodies[name] = {
             "Name": name,
@@ -110,7 +112,7 @@ def _content(kind: str, definition: Section, files: Files, report: Report) -> by
         report.error(place, f"variable {place.quote(definition['environment'])} is not set")
         return None
     if content == b"":
-        report.warn(place, f"is empty; a Swarm refuses empty {kind}")
+        report.warn_on_swarm(place, f"is empty; a Swarm refuses empty {kind}")
     if content and len(content) >= DATA_KIB_LIMIT[kind] * 1024:
         report.error(place, f"must be smaller than {DATA_KIB_LIMIT[kind]} KiB")
     return content

@@ -25,12 +25,17 @@ ID_LENGTH = 25
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """The result of reading stack files."""
+    """The result of reading stack files. `swarm_only` holds the warnings that do not apply to a plain Engine."""
 
     name: str
     contents: StackContents
     warnings: tuple[Fault, ...]
     project: Section = field(repr=False, compare=False)
+    swarm_only: frozenset[Fault] = frozenset()
+
+    def warnings_on(self, *, plain_engine: bool) -> tuple[Fault, ...]:
+        """The warnings that apply to a plain Engine, or else to a Swarm."""
+        return tuple(one for one in self.warnings if not (plain_engine and one in self.swarm_only))
 
     def locate(self, fault: Fault) -> Fault:
         """Add the file and line of the fault's path, or else of its closest parent in the files."""
@@ -70,7 +75,7 @@ def read_stack(
         objects.data_objects("secrets", namespace, sources),
     )
     report.check()
-    return Stack(namespace.stack, contents, report.warnings(), project)
+    return Stack(namespace.stack, contents, report.warnings(), project, frozenset(report.swarm_only))
 
 
 def _stack_name(given: str | None, project: Section, report: Report) -> str:

@@ -57,6 +57,7 @@ class Report:
     def __init__(self) -> None:
         self._errors: dict[Fault, None] = {}
         self._warnings: dict[Fault, None] = {}
+        self.swarm_only: set[Fault] = set()
         self._used: Counter[Limit] = Counter()
         self._suggestion_work = 0
 
@@ -69,6 +70,11 @@ class Report:
     def warn(self, place: Place, message: str) -> None:
         """Record a warning."""
         self._warnings[place.fault(message)] = None
+
+    def warn_on_swarm(self, place: Place, message: str) -> None:
+        """Record a warning that does not apply to a plain Engine."""
+        self.warn(place, message)
+        self.swarm_only.add(place.fault(message))
 
     @contextmanager
     def errors_as_warnings(self) -> Iterator[None]:
