@@ -12,6 +12,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -182,6 +183,21 @@ def test_http_on_loopback_is_served_beside_the_socket_when_asked_for(tmp_path: P
     with served(tmp_path, *flags) as server:
         assert answered(dead_port, "/healthz") == 200
         assert server.run("status")[0] == 0
+
+
+def test_the_web_page_is_served_by_default_and_its_key_is_not_logged(tmp_path: Path) -> None:
+    with served(tmp_path, "--cluster", "lab=tcp://127.0.0.1:1", "--log-level", "debug") as server:
+        link = urlsplit(server.run("open", "--print")[1].strip())
+        assert (link.hostname, answered(link.port, "/"), answered(link.port, "/v1/status")) == ("127.0.0.1", 200, 401)
+    log, _ = server.process.communicate()
+    assert link.netloc in log
+    assert link.fragment.rpartition(".")[2] not in log
+
+
+def test_the_web_page_can_be_turned_off(tmp_path: Path) -> None:
+    with served(tmp_path, "--cluster", "lab=tcp://127.0.0.1:1", "--web-listen", "off") as server:
+        code, output = server.run("open")
+    assert (code, "the web page is turned off" in output) == (1, True)
 
 
 def test_https_is_served_beside_the_socket_when_asked_for(tmp_path: Path, dead_port: int) -> None:

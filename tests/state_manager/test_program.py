@@ -313,3 +313,9 @@ def test_a_password_in_the_managers_url_is_not_shown() -> None:
 )
 def test_the_log_speaks_the_documents_words(line: dict[str, object], words: str) -> None:
     assert reference_words(None, "info", dict(line))["event"] == words
+
+
+def test_the_web_page_gets_its_own_port_only_on_request(tmp_path: Path) -> None:
+    flags, env = Flags(":2476", "tcp://h:1", TlsFiles("a", "b", "c")), {"SKEP_STATE_DIR": str(tmp_path)}
+    assert settings_of(flags, env).web_listen == "off"
+    assert settings_of(flags, env | {"SKEP_WEB_LISTEN": "127.0.0.1:80"}).web_listen == "127.0.0.1:80"

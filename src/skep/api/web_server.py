@@ -99,6 +99,12 @@ class WebProtocol(LimitedProtocol):
         if not self.transport.is_closing():
             super().shutdown()
 
+    def abort(self) -> None:
+        """Close the connection now, even in the middle of a request."""
+        if not self.transport.is_closing():
+            self.shutdown()
+            self.transport.abort()
+
 
 # --- The server
 
@@ -122,8 +128,7 @@ class WebServer:
             raise RefusedError(f"the web page is not available: {self._failure}")
         if rotate:
             for connection in list(self._authenticated):
-                connection.shutdown()
-                connection.transport.abort()
+                connection.abort()
             self._keys.rotate(self.port)
             log.info("revoked all links to the web page")
         return f"http://{shown_address(self._host, self.port)}/#key={self._keys.issue(Grant(role, uid), self.port)}"

@@ -9,6 +9,7 @@ from skep.cli.client import Client
 from skep.cli.output import Failure, Refusal, emit, flush
 
 REDIRECT_FILE = "web-open.html"
+LOGIN_UID_FILE = "/proc/self/loginuid"
 
 _NO_UID = 2**32 - 1
 """The login UID of a process outside a login session."""
@@ -54,7 +55,7 @@ def _uid_of(user: str) -> int | None:
 
 def _login_uid() -> int:
     """The user who logged in, before any sudo or su. The browser or SSH tunnel runs as this user."""
-    with suppress(OSError, ValueError), open("/proc/self/loginuid", "rb") as file:  # noqa: PTH123 - slow to import
+    with suppress(OSError, ValueError), open(LOGIN_UID_FILE, "rb") as file:  # noqa: PTH123 - slow to import
         if (uid := int(file.read())) != _NO_UID:
             return uid
     sudo_uid = os.environ.get("SUDO_UID", "")

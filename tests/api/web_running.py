@@ -1,0 +1,56 @@
+"""A real server with the web page's listener and the Unix socket, on its own thread."""
+
+import asyncio
+import socket
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
+from pathlib import Path
+
+from skep.api.control_plane_api import ControlPlaneApi
+from skep.api.routes import create_api
+from skep.api.server import ApiServer
+from skep.api.web_server import WebServer
+from tests.api.running import DEADLINE_S, Answer, Running
+
+
+class WebRunning(Running):
+    def __init__(self, front: ControlPlaneApi, state_dir: Path, address: str) -> None:
+        super().__init__(front, state_dir / "s")
+        self._web = WebServer(address, state_dir)
+
+    @property
+    def port(self) -> int:
+        return self._web.port
+
+    async def _serve(self) -> None:
+        self._loop, self._stop = asyncio.get_running_loop(), asyncio.Event()
+        api = create_api(self._front, self._web)
+        self._ready.set()
+        await asyncio.gather(ApiServer(self.path, api).serve(self._stop), self._web.serve(api, self._stop))
+
+    def key(self, role: str = "admin", **fields: object) -> str:
+        status, link = self.request("POST", "/v1/web/link", {"role": role, **fields})
+        assert status == 200, link
+        return link["url"].removeprefix(f"http://127.0.0.1:{self.port}/#key=")
+
+    def fetch(
+        self, route: str, key: str = "", body: bytes | None = None, over: socket.socket | None = None, **headers: str
+    ) -> Answer:
+        """Send a request such as `GET /` to the page's port. `headers` are written with _ for -."""
+        sent = {name.replace("_", "-"): value for name, value in headers.items()}
+        with closing(HTTPConnection("127.0.0.1", self.port, timeout=DEADLINE_S)) as connection:
+            connection.sock = over
+            connection.request(*route.split(), body, sent | ({"Authorization": f"Bearer {key}"} if key else {}))
+            response = connection.getresponse()
+            return Answer(response.status, dict(response.getheaders()), response.read())
+
+
+@contextmanager
+def web_running(front: ControlPlaneApi, state_dir: Path, address: str = "127.0.0.1:0") -> Iterator[WebRunning]:
+    server = WebRunning(front, state_dir, address)
+    server.start()
+    try:
+        yield server
+    finally:
+        server.stop()
