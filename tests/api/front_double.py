@@ -32,6 +32,7 @@ from skep.model.views import (
     RecoveryView,
     RevisionView,
     StackPlanView,
+    UnmanagedStackView,
 )
 from skep.ports import Attach
 from skep.specs.parse import SourceFile
@@ -285,6 +286,9 @@ class FrontDouble:
     async def clusters(self) -> tuple[ClusterView, ...]:
         self._ask()
         return self.known_clusters
+
+    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
+        return ()
 
     async def nodes(self, cluster: str = "") -> NodeListView:
         self._ask()

@@ -64,7 +64,9 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "change": "configured",
                 "generation": 4,
                 "changed": ["Count 5 -> 3"],
-                "fields": [{"field": "Count", "change": "changed", "old": "5", "new": "3", "secret": False}],
+                "fields": [
+                    {"field": "Count", "change": "changed", "old": "5", "new": "3", "secret": False, "fileKey": ""}
+                ],
                 "effects": [effect("remove", 2), effect("keep", 3)],
                 "stack": None,
                 "rotated": [],
@@ -422,6 +424,7 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/status",
         "/v1/clusters",
         "/v1/clusters/{name}/recover",
+        "/v1/unmanaged-stacks",
         "/v1/nodes",
         "/v1/nodes/{name}/drain",
         "/v1/nodes/{name}/activate",

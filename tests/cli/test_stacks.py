@@ -24,6 +24,7 @@ from skep.model.views import (
     ServicePlanView,
     StackPlanView,
     StackTotalsView,
+    UnmanagedStackView,
 )
 from skep.specs.parse import SourceFile, parse
 from tests.api.front_double import STACK, WORKLOAD, FrontDouble
@@ -63,6 +64,9 @@ class StackFront(FrontDouble):
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
         return tuple(PlanView(str(one.spec.key), "configured", stack=self.effects) for one in parse(files))
+
+    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
+        return (UnmanagedStackView("blog\x1b", "eu", 2),)
 
 
 @pytest.fixture
@@ -282,6 +286,12 @@ def test_render_prints_the_warnings_about_swarms(front: StackFront, capsys: pyte
     Path("stack.yml").write_text("services: {web: {image: web, privileged: true}}")
     stack_files.render(("stack.yml",), "shop", (), (), "json")
     assert capsys.readouterr().err.count("ignored on a Swarm") == 1
+
+
+def test_the_list_suggests_adopting_unmanaged_stacks(shell: Shell) -> None:
+    result = shell.skep("stack", "ls")
+    assert result.err.startswith("Not managed by skep: blog (cluster eu). ")
+    assert ("blog" in result.out, shell.skep("stack", "ls", "-o", "json").err) == (False, "")
 
 
 def test_the_list_names_orphaned_services(shell: Shell, front: StackFront) -> None:

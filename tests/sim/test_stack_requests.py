@@ -12,7 +12,7 @@ from skep.controller.stacks.survey import Surveyor
 from skep.controller.stacks.workloads import workloads_of
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key, Kind, StackSpec
-from skep.model.views import ApplyOptions, FieldView, StackTotalsView
+from skep.model.views import ApplyOptions, FieldView, StackTotalsView, UnmanagedStackView
 from skep.specs.parse import SourceFile
 from tests.sim.controller import group, texts, workload
 from tests.sim.stack_files import SHOP, request
@@ -80,7 +80,9 @@ async def test_running_services_need_adopt_and_do_not_restart(p: Project) -> Non
     p.db["deploy"] = {"mode": "global"}
     assert await refusal(p, adopt=True) == ["services.db: shop_db runs in another mode"]
     del p.db["deploy"]
+    assert await p.core.unmanaged_stacks() == (UnmanagedStackView("shop", "managers", 2),)
     assert (await p.deploy(adopt=True)).totals == StackTotalsView(adopted=2)
+    assert await p.core.unmanaged_stacks() == ()
 
 
 @simulated

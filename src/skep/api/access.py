@@ -137,6 +137,7 @@ VIEWER_ROUTES = (
     "GET /v1/workloads/{name}/history",
     "GET /v1/workloads/{name}/spec",
     "GET /v1/workloads/{name}/logs",
+    "GET /v1/unmanaged-stacks",
     "GET /v1/stacks",
     "GET /v1/stacks/{name}",
     "GET /v1/stacks/{name}/history",

@@ -24,6 +24,7 @@ from skep.model.views import (
     PlanView,
     RecoveryView,
     RevisionView,
+    UnmanagedStackView,
 )
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse, require_one
@@ -162,6 +163,9 @@ class ControlPlaneApi(Protocol):
 
     async def exec(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
         """Run a command in a replica, or in any running replica of a workload. Returns when the command ends."""
+
+    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
+        """The stacks on all reachable Swarms that skep does not manage."""
 
     async def nodes(self, cluster: str = "") -> NodeListView:
         """The nodes of one Swarm, or of all."""

@@ -251,7 +251,7 @@ class _Application(FastAPI):
     add_stack_routes: Callable[[], None] | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope.get("path", "").startswith("/v1/stacks"):
+        if scope.get("path", "").startswith(("/v1/stacks", "/v1/unmanaged-stacks")):
             self._complete()
         await super().__call__(scope, receive, send)
 
@@ -299,11 +299,12 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
 
 
 def _add_stack_routes(app: FastAPI, front: ControlPlaneApi, reading: FileParser, listing: Listing) -> None:
-    from skep.api.stacks import deploy_router, services_router  # noqa: PLC0415 - slow to import
+    from skep.api.stacks import deploy_router, services_router, unmanaged_router  # noqa: PLC0415 - slow to import
 
     shared = (_reading_router(front, Kind.STACK, listing), _changing_router(front, Kind.STACK))
     for router in (*shared, deploy_router(front, reading.turn), services_router(front)):
         app.include_router(router, prefix="/v1/stacks", tags=["stacks"])
+    app.include_router(unmanaged_router(front), prefix="/v1/unmanaged-stacks", tags=["stacks"])
 
 
 def _document_router(app: FastAPI) -> APIRouter:

@@ -31,7 +31,7 @@ from skep.api.schemas import (
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
-from skep.model.views import ApplyOptions, ChangeView, KeyView, MemberView, PlanView, StackPlanView
+from skep.model.views import ApplyOptions, ChangeView, KeyView, MemberView, PlanView, StackPlanView, UnmanagedStackView
 from skep.specs.parse import SourceFile, prepared
 from skep.specs.stack import request_text
 
@@ -138,6 +138,18 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
     async def plan_rollback(name: str, body: RollbackBody) -> PlanView:
         """Preview a rollback without changing anything."""
         return await front.plan_rollback(name, body.to, body.if_generation)
+
+    return router
+
+
+def unmanaged_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /v1/unmanaged-stacks."""
+    router = APIRouter(responses=COMMON_ERRORS)
+
+    @router.get("", response_model=answers(UnmanagedStackView), operation_id="list_unmanaged_stacks")
+    async def unmanaged_stacks() -> tuple[UnmanagedStackView, ...]:
+        """List the stacks that run on a Swarm and that skep does not manage. Unreachable Swarms are skipped."""
+        return await front.unmanaged_stacks()
 
     return router
 

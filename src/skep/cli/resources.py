@@ -32,6 +32,10 @@ def ls(client: Client, kind: str, form: str) -> None:
     columns = tables.WIDE if form == "wide" else tables.BY_KIND[kind]
     nothing = NO_STACKS if kind == "stack" else f"There are no {kind}s."
     emit(views, form, lambda: show(tables.keys(views, columns), nothing))
+    if kind == "stack" and form not in {"json", "yaml"}:
+        from skep.cli.stacks import name_unmanaged  # noqa: PLC0415 - only stacks need it
+
+        name_unmanaged(client)
 
 
 def describe(client: Client, kind: str, name: str, form: str) -> None:

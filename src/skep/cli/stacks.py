@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sys
+
 from skep.blocking_http import quoted
 from skep.cli import stack_tables, tables
 from skep.cli.apply import STACK_TIMEOUT_S, report_changes, report_plans, with_query, with_reason
-from skep.cli.output import Failure, Refusal, emit, plain, say, show, show_whole
+from skep.cli.output import Failure, Refusal, emit, flush, plain, say, show, show_whole
 from skep.cli.resources import path_of
 
 TYPE_CHECKING = False
@@ -14,6 +16,16 @@ if TYPE_CHECKING:
 
     from skep.cli.client import Client
     from skep.cli.tables import View
+
+
+def name_unmanaged(client: Client) -> None:
+    """Name the stacks that skep could adopt, on standard error."""
+    flush()
+    if found := client.get("/v1/unmanaged-stacks"):
+        names = ", ".join(f"{one['name']} (cluster {one['cluster']})" for one in found)
+        sys.stderr.write(
+            f"Not managed by skep: {plain(names)}. To take one over, run `skep stack deploy -c FILE NAME --adopt`.\n"
+        )
 
 
 def services(client: Client, name: str, selected: tuple[str, ...], quiet: bool, form: str) -> None:

@@ -67,6 +67,7 @@ from skep.model.views import (
     PlanView,
     RecoveryView,
     RevisionView,
+    UnmanagedStackView,
 )
 from skep.planner.draft import BURST_MAX
 from skep.ports import Attach, Clock, Engines, InstancePlugin, Plugins, Secrets, Store
@@ -634,6 +635,9 @@ class ControlPlane:
         return ObjectState(document, await self._record(key), self._seen(key), listed.views[0])
 
     # --- Nodes
+
+    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
+        return await self._stack_requests().surveyor.unmanaged_stacks()
 
     async def nodes(self, cluster: str = "") -> NodeListView:
         return await self._nodes.list(cluster)

@@ -1,5 +1,7 @@
 """Reads everything that admission and the plan need to know about a stack and its cluster. Changes nothing."""
 
+import asyncio
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
@@ -11,16 +13,20 @@ from skep.controller.stacks.objects import StackObjects, contents_of, take_inven
 from skep.controller.stacks.workloads import workloads_of
 from skep.controller.workloads import CONTAINERS
 from skep.model.engine import ClusterKind, ClusterSnapshot, Service
-from skep.model.errors import NotReadyError, RefusedError, UnavailableError
+from skep.model.errors import NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Deploy, ServiceImage
+from skep.model.views import UnmanagedStackView
 from skep.planner.docker_limits import endpoint_refusal
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.planner.stack_objects import Inventory
 from skep.ports import Engine, ObjectDriver
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
+
+LIST_S = 2.0
+"""Time allowed for a Swarm to list its stacks. An unreachable one must not hold up `skep stack ls`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,3 +160,19 @@ class Surveyor:
         history = contents_of(survey.before.history) if survey.before else []
         spec = await self.objects.with_versions(survey.spec, history, survey.driver, survey.inventory)
         return replace(survey, spec=spec, workloads=workloads_of(spec, survey.cluster.name))
+
+    async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
+        """The stacks on all reachable Swarms that this skep does not manage."""
+        places = self.topology.places(await self.catalog.list())
+        managed = {(place.key.name, place.cluster) for place in places if place.key.kind is Kind.STACK}
+        listed = await asyncio.gather(*map(self._stacks_on, await self.clusters.names()))
+        return tuple(one for stacks in listed for one in stacks if (one.name, one.cluster) not in managed)
+
+    async def _stacks_on(self, cluster: str) -> list[UnmanagedStackView]:
+        try:
+            async with asyncio.timeout(LIST_S):
+                services = await (await self.clusters.manager(cluster)).services({"label": [NAMESPACE_LABEL]})
+        except (SkepError, TimeoutError):
+            return []
+        counts = Counter(service.labels[NAMESPACE_LABEL] for service in services)
+        return [UnmanagedStackView(name, cluster, count) for name, count in sorted(counts.items())]
