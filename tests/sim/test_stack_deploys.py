@@ -238,7 +238,7 @@ async def test_a_stack_that_docker_removed_says_so_until_the_next_deploy(it: Sho
     it.swarm.objects.all.clear()
     await it.sim.clock.sleep(60)
     assert await it.message("RemovedElsewhere") == "removed outside skep: db, web"
-    await it.deploy(service("db"), with_config("web"), site=b"one")
+    await it.deploy(service("db", "web:2"), with_config("web", "web:1", HEALTHY_DB), site=b"one")
     assert await it.problems() == []
 
 

@@ -160,8 +160,9 @@ class StackServices:
             client_login_hash=self._hash(client_login),
         )
         hold = "another tool has deployed the stack" if deploy.yielded else ""
-        if stack and await _was_removed(workload, deploy, record, lacks_objects=bool(missing)):
-            record = replace(record, removed_in=stack.generation)
+        if stack and document.owner and await _was_removed(workload, deploy, record, lacks_objects=bool(missing)):
+            # A deploy that has not reached a declared service yet must not inherit the notice.
+            record = replace(record, removed_in=stack.generation if deploy.orphaned else document.owner.generation)
             hold = ORPHAN_REMOVED if deploy.orphaned else hold
         elif deploy.orphaned:
             record = replace(record, removed_in=0)
