@@ -41,7 +41,8 @@ _FILE_PATH = re.compile(r"/web/((?:[\w-]+/)*[\w-]+(\.\w+))", re.ASCII)
 
 def is_file_request(scope: Scope) -> bool:
     """Whether the request is for a file of the page. These files are the same everywhere and contain no data."""
-    return scope["type"] == "http" and (scope["path"] == "/" or scope["path"].startswith("/web/"))
+    path: str = scope["path"]
+    return scope["type"] == "http" and (path == "/" or path.startswith("/web/"))
 
 
 class WebFiles:

@@ -55,13 +55,20 @@ function takeKeyFromLink() {
   return key;
 }
 
-/** Save the key of a link. An outdated link does not replace a saved key. @param {string} key */
+/** Save the key of a link. An outdated link does not replace a working key. @param {string} key */
 async function saveKey(key) {
+  const saved = load("key");
+  if (!saved || saved === key || (await isAccepted(key)) || !(await isAccepted(saved))) save("key", key);
+}
+
+/** @param {string} key */
+async function isAccepted(key) {
   try {
-    if (load("key") && load("key") !== key) await request("/v1/session", {}, key);
-    save("key", key);
+    await request("/v1/session", {}, key);
+    return true;
   } catch (error) {
     if (!(error instanceof ApiError) || error.isTemporary) throw error;
+    return false;
   }
 }
 
@@ -89,10 +96,12 @@ function showError(error) {
   const message = h("p", null, capitalized(error.message));
   if (error.isTemporary) return showMessage("Waiting for the server", message);
   if (error.status !== 401) return showMessage("Access denied", message);
+  const [, reason = error.message, command = "skep open"] = /^(.*): run `(.*)`/.exec(error.message) ?? [];
   showMessage(
     load("key") ? "The access key is not valid" : "This page needs an access key",
+    load("key") && h("p", null, `${capitalized(reason)}.`),
     h("p", null, "Run this command on the host of the server, and open the link that it prints:"),
-    h("pre", null, "skep open"),
+    h("pre", null, command),
   );
   addEventListener("storage", ({ key }) => key === "skep.key" && location.reload());
 }
