@@ -16,7 +16,7 @@ from ruamel.yaml import YAML
 from skep import __version__
 from skep.docker.engine import DockerEngine
 from skep.docker.node_image import build_example_image
-from tests.e2e.waiting import WITHIN_S
+from tests.e2e.waiting import WITHIN_S, eventually
 from tests.engines.certificates import Authority
 from tests.engines.host import HostEngine
 
@@ -70,6 +70,26 @@ def test_it_answers_as_a_user_who_may_write_nothing(images: HostEngine) -> None:
 @pytest.mark.parametrize("image", ["skep/skep", MANAGER])
 def test_it_is_small(images: HostEngine, image: str) -> None:
     assert int(images.docker("image", "inspect", "-f", "{{.Size}}", image)) < SIZE_BYTES_MAX
+
+
+@pytest.mark.slow
+def test_the_web_page_is_reachable_on_the_host_network(images: HostEngine) -> None:
+    serve = ("skep/skep", "serve", "--cluster", "lab=unix:///missing.sock")
+    container = images.docker("run", "-d", "--network", "host", *LOCKED, *serve)
+
+    def get(path: str, uid: int) -> str:
+        link = images.docker("exec", container, "sh", "-c", "skep open --print --user 1000 || true")
+        url, _, key = link.partition("/#key=")
+        curl = ["curl", "-s", "--noproxy", "*", "-H", f"Authorization: Bearer {key}", url + path]
+        command = ["nsenter", "--net", f"--target={images.pid}", f"--setuid={uid}", *curl]
+        return link and subprocess.check_output(command, text=True, timeout=WITHIN_S)
+
+    try:
+        eventually(lambda: "<title>skep</title>" in get("/", 1000), True)
+        assert json.loads(get("/v1/session", 1000))["role"] == "admin"
+        assert json.loads(get("/v1/session", 1001))["reason"] == "Unauthorized"
+    finally:
+        images.docker("rm", "-fv", container)
 
 
 def test_the_manager_shows_its_flags(images: HostEngine) -> None:
