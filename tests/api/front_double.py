@@ -20,6 +20,7 @@ from skep.model.views import (
     ChangeView,
     ClusterView,
     DrainEffectView,
+    DryRun,
     EffectView,
     FieldView,
     KeyView,
@@ -182,7 +183,7 @@ class FrontDouble:
         del self.shown[key]
         return ChangeView(str(key), "freed", view.generation)
 
-    async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def retry(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         self._ask(who, why)
         view = await self.view(key)
         self.shown[key] = replace(view, generation=view.generation + 1)
@@ -195,21 +196,25 @@ class FrontDouble:
         await self.view(key)
         return self._store(key.name, count, key.kind)
 
-    async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def pause(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         self._ask(who, why)
         view = await self.view(key)
         self.shown[key] = replace(view, paused=f"by {who}: {why}")
         return ChangeView(str(key), "paused", view.generation)
 
-    async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def resume(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         self._ask(who, why)
         view = await self.view(key)
         self.shown[key] = replace(view, paused="")
         return ChangeView(str(key), "resumed", view.generation)
 
-    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None = None) -> PlanView:
-        view = await self.view(Key(Kind.STACK, stack))
-        return PlanView(view.key, "configured", stack=StackPlanView(restores=to or 1))
+    async def dry_run(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
+        view = await self.view(key)
+        stack = StackPlanView(restores=request.to or 1) if key.kind is Kind.STACK else None
+        return (PlanView(view.key, "configured", stack=stack, generation=view.generation),)
+
+    async def available_commands(self, key: Key) -> tuple[str, ...]:
+        return ("resume" if (await self.view(key)).paused else "pause",)
 
     async def rollback(
         self, key: Key, to: int | None, who: str, why: str = "", if_generation: int | None = None
@@ -302,9 +307,11 @@ class FrontDouble:
         view = NODE if dry_run else replace(NODE, availability="draining")
         return NodeChangeView(view, not dry_run, self.drain_effects)
 
-    async def activate(self, node: str, cluster: str, who: str, why: str = "") -> NodeChangeView:
+    async def activate(
+        self, node: str, cluster: str, who: str, why: str = "", *, dry_run: bool = False
+    ) -> NodeChangeView:
         self._ask(who, why)
-        return NodeChangeView(NODE, True)
+        return NodeChangeView(NODE, not dry_run)
 
     async def recover(self, cluster: str, manager: str, who: str, why: str = "", *, confirmed: bool) -> RecoveryView:
         self._ask(who, why)

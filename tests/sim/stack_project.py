@@ -80,7 +80,10 @@ class Project:
         assert self.swarm.objects.all == objects
         [done] = await self.core.apply(files, "ann", ApplyOptions(adopt=adopt))
         assert plan == replace(
-            PlanView(done.key, done.change), changed=done.changed, fields=done.fields, stack=done.stack
+            PlanView(done.key, done.change, generation=plan.generation),
+            changed=done.changed,
+            fields=done.fields,
+            stack=done.stack,
         )
         assert done.stack is not None
         self.change = done.change

@@ -3,6 +3,7 @@
 import pytest
 
 from skep.model.errors import NotFoundError, RefusedError
+from skep.model.views import DryRun
 from tests.sim.stack_files import SHOP
 from tests.sim.stack_project import Project, changes, simulated
 
@@ -48,7 +49,7 @@ async def test_a_rollback_does_what_its_plan_says(p: Project) -> None:
     await p.deploy()
     p.file["services"]["cache"], p.sim.world.registry["web:1"] = {"image": "web:2"}, "sha256:b"
     await p.deploy()
-    tasks, plan = p.tasks(), (await p.core.plan_rollback("shop", None)).stack
+    tasks, plan = p.tasks(), (await p.core.dry_run(SHOP, DryRun("rollback")))[0].stack
     assert plan is not None
     assert (plan.restores, plan.notes, len(await history(p))) == (1, (), 2)
     assert changes(plan) == {"shop_web": "configured", "shop_cache": "removed"}
@@ -56,7 +57,7 @@ async def test_a_rollback_does_what_its_plan_says(p: Project) -> None:
     await p.settle()
     assert len(tasks - p.tasks()) == plan.totals.restarts + 1 == 4
     with pytest.raises(NotFoundError, match="no generation 9; its history has 3, 2, 1"):
-        await p.core.plan_rollback("shop", 9)
+        await p.core.dry_run(SHOP, DryRun("rollback", to=9))
 
 
 @simulated
@@ -67,7 +68,7 @@ async def test_a_rollback_is_refused_if_its_objects_are_missing(p: Project) -> N
     p.contents["key"], p.web["configs"] = b"second", []
     await p.deploy()
     del p.swarm.objects.all["secret", "shop_key"], p.swarm.objects.all["config", "site"]
-    for command in (p.core.plan_rollback("shop", 1), p.core.rollback(SHOP, 1, "ann")):
+    for command in (p.core.dry_run(SHOP, DryRun("rollback", to=1)), p.core.rollback(SHOP, 1, "ann")):
         with pytest.raises(RefusedError, match=r"external config site .* does not exist.*\n.*shop_key is missing"):
             await command
     assert len(await history(p)) == 2

@@ -17,6 +17,7 @@ from skep.model.views import (
     ApplyOptions,
     ChangeView,
     ClusterView,
+    DryRun,
     KeyView,
     Listed,
     NodeChangeView,
@@ -99,7 +100,7 @@ class ControlPlaneApi(Protocol):
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         """Stop managing an object and leave its members running (semantics.md W23)."""
 
-    async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def retry(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         """Start a new generation of the same spec, which retries abandoned members at once (W38)."""
 
     async def scale(
@@ -113,13 +114,16 @@ class ControlPlaneApi(Protocol):
         `to` is that revision's generation. None selects the last revision that differs in more than the count.
         """
 
-    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None = None) -> PlanView:
-        """Return the effects of a stack's rollback, and change nothing."""
+    async def dry_run(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
+        """Preview a command without changing anything. Returns a plan for each affected object."""
 
-    async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def available_commands(self, key: Key) -> tuple[str, ...]:
+        """The commands that apply to the object now."""
+
+    async def pause(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         """Pause rollouts. Healing and scaling continue (W49)."""
 
-    async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def resume(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         """Resume rollouts."""
 
     async def listed(self, kind: Kind | None, fresh: bool = False) -> Listed:
@@ -175,7 +179,9 @@ class ControlPlaneApi(Protocol):
     ) -> NodeChangeView:
         """Start to drain a node. Without `force`, raises RefusedError if a service would lose availability."""
 
-    async def activate(self, node: str, cluster: str, who: str, why: str = "") -> NodeChangeView:
+    async def activate(
+        self, node: str, cluster: str, who: str, why: str = "", *, dry_run: bool = False
+    ) -> NodeChangeView:
         """Let a drained or paused node take replicas again. Cancels a drain in progress."""
 
     async def build_image(self, which: ImageName) -> str:

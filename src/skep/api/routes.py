@@ -1,6 +1,7 @@
 """The routes of the HTTP API. Each route calls the control plane through `ControlPlaneApi`."""
 
 import asyncio
+import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
@@ -27,6 +28,7 @@ from skep.api.schemas import (
     DeleteBody,
     DrainBody,
     FileBody,
+    IfGenerationQuery,
     KindName,
     PlanBody,
     RecoverBody,
@@ -245,13 +247,16 @@ class Image:
     image: str
 
 
-class _Application(FastAPI):
-    """Adds the routes of stacks on first use. Building them would make the API's start a third slower."""
+_LAZY_PATH = re.compile(r"/v1/(stacks|unmanaged-stacks|(groups|workloads)/.*/(plan|commands)$)")
 
-    add_stack_routes: Callable[[], None] | None = None
+
+class _Application(FastAPI):
+    """Adds the routes of stacks and dry runs on first use. Building them would slow the API's start."""
+
+    add_lazy_routes: Callable[[], None] | None = None
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope.get("path", "").startswith(("/v1/stacks", "/v1/unmanaged-stacks")):
+        if _LAZY_PATH.match(scope.get("path", "")):
             self._complete()
         await super().__call__(scope, receive, send)
 
@@ -260,9 +265,9 @@ class _Application(FastAPI):
         return super().openapi()
 
     def _complete(self) -> None:
-        if self.add_stack_routes:
-            self.add_stack_routes()
-            self.add_stack_routes = None
+        if self.add_lazy_routes:
+            self.add_lazy_routes()
+            self.add_lazy_routes = None
 
 
 def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
@@ -290,7 +295,7 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
     for kind in (Kind.GROUP, Kind.WORKLOAD):
         app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
         app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
-    app.add_stack_routes = lambda: _add_stack_routes(app, front, reading, listing)
+    app.add_lazy_routes = lambda: _add_lazy_routes(app, front, reading, listing)
     add_exec_routes(app, front)
     app.include_router(state_manager_router(front, reading))
     app.include_router(health_router(front))
@@ -298,13 +303,16 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
     return app
 
 
-def _add_stack_routes(app: FastAPI, front: ControlPlaneApi, reading: FileParser, listing: Listing) -> None:
+def _add_lazy_routes(app: FastAPI, front: ControlPlaneApi, reading: FileParser, listing: Listing) -> None:
+    from skep.api.dry_runs import dry_run_router  # noqa: PLC0415 - not needed at start-up
     from skep.api.stacks import deploy_router, services_router, unmanaged_router  # noqa: PLC0415 - slow to import
 
     shared = (_reading_router(front, Kind.STACK, listing), _changing_router(front, Kind.STACK))
     for router in (*shared, deploy_router(front, reading.turn), services_router(front)):
         app.include_router(router, prefix="/v1/stacks", tags=["stacks"])
     app.include_router(unmanaged_router(front), prefix="/v1/unmanaged-stacks", tags=["stacks"])
+    for kind in Kind:
+        app.include_router(dry_run_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
 
 
 def _document_router(app: FastAPI) -> APIRouter:
@@ -324,14 +332,15 @@ def _files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
     @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
     async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
         files = await reading.read(_texts(body.files))
+        generations = {one.key: one.generation for one in body.if_generations}
         options = ApplyOptions(
-            _kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation, body.registry_auth
+            _kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation, body.registry_auth, generations
         )
         return await front.apply(files, who(request), options)
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
     async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
-        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve)
+        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, cached_images=body.cached_images)
         return await front.plan(await reading.read(_texts(body.files)), options)
 
     @router.post("/check", response_model=list[str], operation_id="check")
@@ -411,7 +420,7 @@ def _nodes_router(front: ControlPlaneApi) -> APIRouter:
     async def activate(name: str, request: Request, body: ActivateBody | None = None) -> NodeChangeView:
         """Let a drained or paused node take replicas again. Cancels a drain in progress."""
         body = body or ActivateBody()
-        return await front.activate(name, body.cluster, who(request), body.why)
+        return await front.activate(name, body.cluster, who(request), body.why, dry_run=body.dry_run)
 
     return router
 
@@ -453,7 +462,7 @@ def _changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
         cascade: bool = False,
         orphan: bool = False,
         why: Why = "",
-        if_generation: Annotated[int | None, Query(ge=0)] = None,
+        if_generation: IfGenerationQuery = None,
     ) -> tuple[ChangeView, ...]:
         """Delete the object. cascade: also delete its dependents. orphan: leave its members running; cannot be combined
         with cascade. if_generation: delete only if the object is at this generation."""
@@ -470,20 +479,20 @@ def _changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
         return await front.rollback(Key(kind, name), body.to, who(request), body.why, body.if_generation)
 
     @router.post("/{name}/pause", response_model=change, operation_id=f"pause_{kind}")
-    async def pause(name: str, request: Request, why: Why = "") -> ChangeView:
-        return await front.pause(Key(kind, name), who(request), why)
+    async def pause(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:
+        return await front.pause(Key(kind, name), who(request), why, if_generation)
 
     @router.post("/{name}/resume", response_model=change, operation_id=f"resume_{kind}")
-    async def resume(name: str, request: Request, why: Why = "") -> ChangeView:
-        return await front.resume(Key(kind, name), who(request), why)
+    async def resume(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:
+        return await front.resume(Key(kind, name), who(request), why, if_generation)
 
     @router.post("/{name}/free", response_model=change, operation_id=f"free_{kind}")
     async def free(name: str, request: Request, why: Why = "") -> ChangeView:
         return await front.free(Key(kind, name), who(request), why)
 
     @router.post("/{name}/retry", response_model=change, operation_id=f"retry_{kind}")
-    async def retry(name: str, request: Request, why: Why = "") -> ChangeView:
-        return await front.retry(Key(kind, name), who(request), why)
+    async def retry(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:
+        return await front.retry(Key(kind, name), who(request), why, if_generation)
 
     return router
 

@@ -12,7 +12,7 @@ from functools import lru_cache
 from types import GenericAlias, UnionType
 from typing import Annotated, Any, Literal, NoReturn, get_args, get_origin, get_type_hints
 
-from fastapi import HTTPException, Request, Response
+from fastapi import HTTPException, Query, Request, Response
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, create_model
 from pydantic.alias_generators import to_camel
@@ -63,13 +63,21 @@ def _whole(given: object) -> object:
 
 IfGeneration = Annotated[int, Field(ge=0), BeforeValidator(_whole)] | None
 """The required generation, or 0 if the object must not exist. A mismatch returns 409 and changes nothing."""
+IfGenerationQuery = Annotated[int | None, Query(ge=0)]
+
+
+class GenerationBody(Body):
+    """The required generation of the object with this key, or 0 if it must not exist."""
+
+    key: Annotated[str, Field(max_length=FILE_NAME_MAX)]
+    generation: Annotated[int, Field(ge=0), BeforeValidator(_whole)]
 
 
 class ApplyBody(Body):
     """Files to apply, all or none. adopt: take over existing members that lack skep's labels. resolve: resolve image
     tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
     generation of the single object in the files, or 0 if it must not exist. registryAuth: values of Docker's
-    X-Registry-Auth header, by stack and image."""
+    X-Registry-Auth header, by stack and image. ifGenerations: like ifGeneration, for several objects."""
 
     files: Files
     registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
@@ -78,15 +86,18 @@ class ApplyBody(Body):
     kind: KindName | None = None
     why: Why = ""
     if_generation: IfGeneration = None
+    if_generations: list[GenerationBody] = Field(default_factory=list, max_length=FILES_MAX, fail_fast=True)
 
 
 class PlanBody(Body):
-    """Files to preview. adopt, resolve and kind work as in apply."""
+    """Files to preview. adopt, resolve and kind work as in apply. cachedImages: for stacks, reuse the registry
+    responses of the last five minutes' plans."""
 
     files: Files
     adopt: bool = False
     resolve: bool = False
     kind: KindName | None = None
+    cached_images: bool = False
 
 
 class CheckBody(Body):
@@ -132,10 +143,12 @@ class RollbackBody(Body):
 
 
 class ActivateBody(Body):
-    """cluster: the node's cluster; defaults to searching all. why: a reason, shown in events."""
+    """cluster: the node's cluster; defaults to searching all. why: a reason, shown in events. dryRun: only check the
+    request and report the node."""
 
     cluster: str = ""
     why: Why = ""
+    dry_run: bool = False
 
 
 class DrainBody(ActivateBody):
@@ -143,7 +156,6 @@ class DrainBody(ActivateBody):
     force: drain even if services lose availability. dryRun: only report the effects."""
 
     force: bool = False
-    dry_run: bool = False
 
 
 class RecoverBody(Body):

@@ -6,7 +6,7 @@ import errno
 import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from fastapi import APIRouter, Header, Query, Request
@@ -22,7 +22,6 @@ from skep.api.schemas import (
     Body,
     FileBody,
     IfGeneration,
-    RollbackBody,
     StrictRoute,
     Why,
     answer,
@@ -31,7 +30,16 @@ from skep.api.schemas import (
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage
-from skep.model.views import ApplyOptions, ChangeView, KeyView, MemberView, PlanView, StackPlanView, UnmanagedStackView
+from skep.model.views import (
+    ApplyOptions,
+    ChangeView,
+    KeyView,
+    MemberView,
+    PlanView,
+    PositionView,
+    StackPlanView,
+    UnmanagedStackView,
+)
 from skep.specs.parse import SourceFile, prepared
 from skep.specs.stack import request_text
 
@@ -52,7 +60,7 @@ class StackPlanBody(Body):
 
     composeFiles: the names of the stack files among `files`, in merge order; defaults to the first file. environment:
     the variables. directory: the absolute path that relative paths start from; required for relative bind mounts. The
-    other fields work like the flags of `skep stack deploy`.
+    other fields work like the flags of `skep stack deploy`. cachedImages works as in /v1/plan; a deploy ignores it.
     """
 
     files: Annotated[list[StackFileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
@@ -66,6 +74,7 @@ class StackPlanBody(Body):
     prune: bool = False
     resolve_image: ResolveImage = "always"
     rollback_on_failure: bool = False
+    cached_images: bool = False
 
 
 class StackDeployBody(StackPlanBody):
@@ -109,7 +118,7 @@ class StackServiceView:
 
 
 def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
-    """POST /v1/stacks/{name}/deploy, /plan and /rollback/plan. `parses` limits the threads that parse files."""
+    """POST /v1/stacks/{name}/deploy and /plan. `parses` limits the threads that parse files."""
     router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
     async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
@@ -131,13 +140,11 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
         """Preview a deploy without changing anything."""
         file, stack = await read(name, body)
         with _located_errors(stack):
-            (planned,) = await front.plan([file], ApplyOptions(Kind.STACK, body.adopt))
-        return StackPlanResult(planned, _warnings(stack, planned.stack))
-
-    @router.post("/{name}/rollback/plan", response_model=answer(PlanView), operation_id="plan_stack_rollback")
-    async def plan_rollback(name: str, body: RollbackBody) -> PlanView:
-        """Preview a rollback without changing anything."""
-        return await front.plan_rollback(name, body.to, body.if_generation)
+            (planned,) = await front.plan(
+                [file], ApplyOptions(Kind.STACK, body.adopt, cached_images=body.cached_images)
+            )
+        positions = _changed_positions(stack, planned.stack) if planned.stack else ()
+        return StackPlanResult(replace(planned, positions=positions), _warnings(stack, planned.stack))
 
     return router
 
@@ -252,6 +259,18 @@ def _located_errors(stack: "Stack") -> Iterator[None]:
         yield
     except InvalidError as error:
         raise InvalidError([stack.locate(fault) for fault in error.faults]) from error
+
+
+def _changed_positions(stack: "Stack", plan: StackPlanView) -> tuple[PositionView, ...]:
+    """The lines that cause the plan's changes. A field that is not in the files has the line of its closest parent."""
+    prefix, changes = f"{stack.name}_", ("created", "configured", "adopted", "rotated")
+    paths = [f"{one.kind}s.{one.name.removeprefix(prefix)}" for one in plan.objects if one.change in changes]
+    for service in plan.services:
+        if service.change in changes:
+            path = f"services.{service.name.removeprefix(prefix)}"
+            paths += [f"{path}.{one.file_key}" for one in service.fields] or [path]
+    places = {(place.file, place.line) for place in (stack.locate(Fault("", path)) for path in paths) if place.line}
+    return tuple(PositionView(*place) for place in sorted(places))
 
 
 def _content(file: StackFileBody) -> bytes:

@@ -20,7 +20,7 @@ from skep.controller.stacks.history import retried, rotated_objects
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, Role
-from skep.model.views import PLAIN, ApplyOptions, ChangeView, PlanView, StackPlanView
+from skep.model.views import PLAIN, ApplyOptions, ChangeView, StackPlanView
 from skep.planner.messages import explain_field
 from skep.ports import Clock
 from skep.specs.canonical import hidden_faults, to_json
@@ -138,11 +138,17 @@ class Commands:
         """Store the specs if all are valid. Groups go first, so that workloads can wait for their changes."""
         specs = [p.spec for p in await self.read(files, options)]
         require_one([spec.key for spec in specs], options.if_generation)
+        if unknown := options.if_generations.keys() - {str(spec.key) for spec in specs}:
+            raise InvalidError([Fault(f"{key} is not in the files", "ifGenerations") for key in sorted(unknown)])
+        for spec in specs:
+            await self.require_generation(spec.key, options.if_generations.get(str(spec.key)))
         groups_first = sorted(specs, key=lambda spec: spec.key.kind is not Kind.GROUP)
         changes = {spec.key: await self._apply_one(spec, specs, who, options) for spec in groups_first}
         return tuple(changes[spec.key] for spec in specs)
 
     async def _apply_one(self, spec: Spec, request: Sequence[Spec], who: str, options: ApplyOptions) -> ChangeView:
+        if options.if_generation is None:
+            options = replace(options, if_generation=options.if_generations.get(str(spec.key)))
         why, resolve = options.why, options.resolve and spec.key.kind is not Kind.GROUP
         if resolve:
             why = f"{why}; {RESOLVED_AGAIN}" if why else RESOLVED_AGAIN
@@ -224,7 +230,7 @@ class Commands:
         wanted = {p.spec.key for p in parse(files)}
         require_one([*wanted], if_generation)
         for key in wanted:
-            await self._require_generation(key, if_generation)
+            await self.require_generation(key, if_generation)
         existing = {d.key for d in await self._catalog.list()}
         return await self._remove(wanted & existing, self._author(who, why), cascade)
 
@@ -240,13 +246,16 @@ class Commands:
     ) -> tuple[ChangeView, ...]:
         """Delete one object, and with `cascade` its dependants. `again` retries a failing deletion at once (F5)."""
         await self._catalog.require(key)
-        await self._require_generation(key, if_generation)
+        await self.require_generation(key, if_generation)
         return await self._remove({key}, self._author(who, why), cascade, again=again)
 
     async def _remove(
         self, keys: set[Key], author: Author, cascade: bool, *, again: bool = False
     ) -> tuple[ChangeView, ...]:
-        """Mark the objects for deletion, workloads first. Refuses if they have dependants, unless `cascade` is set.
+        return tuple([await self._mark_deleted(key, author, again) for key in await self.to_delete(keys, cascade)])
+
+    async def to_delete(self, keys: set[Key], cascade: bool) -> list[Key]:
+        """Return the objects to delete, workloads first. Refuses if they have dependants, unless `cascade` is set.
 
         A stack deletes its own workloads.
         """
@@ -256,12 +265,9 @@ class Commands:
         if dependants and not cascade:
             names = ", ".join(str(p.key) for p in dependants)
             raise RefusedError(f"the cluster is still used by {names}. Delete these first, or use --cascade")
-        changes = []
-        for key in sorted(keys | {p.key for p in dependants}, key=lambda k: (k.kind is Kind.GROUP, k.name)):
-            changes.append(await self._mark_deleted(key, author, again))
-        return tuple(changes)
+        return sorted(keys | {p.key for p in dependants}, key=lambda k: (k.kind is Kind.GROUP, k.name))
 
-    async def _require_generation(self, key: Key, generation: int | None) -> None:
+    async def require_generation(self, key: Key, generation: int | None) -> None:
         """Raise ConflictError unless the object is at `generation`. None matches any generation."""
         if generation is None:
             return
@@ -286,7 +292,7 @@ class Commands:
         """
         await self._refuse_owned("free", [key])
         document = await self._catalog.require(key)
-        await self._require_generation(key, if_generation)
+        await self.require_generation(key, if_generation)
         if not await self._catalog.free(document):
             raise ConflictError(f"{key} was changed while it was being freed; try again")
         self._announce(key, "freed", document, self._author(who, why))
@@ -303,7 +309,7 @@ class Commands:
     ) -> ChangeView:
         """Read the spec, transform it with `step` and store it. Starts over after a concurrent change."""
         for _ in range(WRITE_ATTEMPTS):
-            document = await self._updatable(key, if_generation)
+            document = await self.updatable(key, if_generation)
             update = await step(document)
             try:
                 change = await self._store(
@@ -320,14 +326,15 @@ class Commands:
             return replace(change, changed=(), fields=(), stack=update.plan) if update.plan else change
         raise _changed_too_often(key)
 
-    async def _updatable(self, key: Key, if_generation: int | None) -> SpecDocument:
+    async def updatable(self, key: Key, if_generation: int | None) -> SpecDocument:
+        """Return the document, unless it is unreadable, being deleted or at another generation."""
         document = await self._catalog.sound(key)
         if document.removed:
             raise RefusedError(f"{key} is being deleted")
-        await self._require_generation(key, if_generation)
+        await self.require_generation(key, if_generation)
         return document
 
-    async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def retry(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         """Store the same spec as a new generation, which resets the back-off (W38)."""
 
         async def same(document: SpecDocument) -> _Update:
@@ -336,7 +343,7 @@ class Commands:
             spec, deploy = retried(document)
             return _Update(spec, self._author(who, why), deploy, outside=await self._stacks().outside_deploy(document))
 
-        return await self._update(key, same, again=True)
+        return await self._update(key, same, if_generation, again=True)
 
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
@@ -344,14 +351,18 @@ class Commands:
         """Change only the count. Raises RefusedError for global workloads and groups with logical IDs."""
 
         async def scaled(document: SpecDocument) -> _Update:
-            spec = _scaled(spec_of(document.spec), count)
-            if document.owner is None:
-                await self._validator.check(parse([SourceFile("scale", to_json(spec).decode())]))
-            elif not 0 <= count <= COUNT_MAX:
-                raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
-            return _Update(spec, self._author(who, why))
+            return _Update(await self.scaled(document, count), self._author(who, why))
 
         return await self._update(key, scaled, if_generation)
+
+    async def scaled(self, document: SpecDocument, count: int) -> Spec:
+        """Return the checked spec that `scale` stores."""
+        spec = with_count(spec_of(document.spec), count)
+        if document.owner is None:
+            await self._validator.check(parse([SourceFile("scale", to_json(spec).decode())]))
+        elif not 0 <= count <= COUNT_MAX:
+            raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
+        return spec
 
     async def rollback(
         self,
@@ -369,13 +380,8 @@ class Commands:
         """
 
         async def rolled_back(document: SpecDocument) -> _Update:
-            revision = revision_to(document, to, complete)
-            spec = sized_like(spec_of(revision.spec), spec_of(document.spec))
-            checked = parse([SourceFile(f"generation {revision.generation}", to_json(spec).decode())])
-            await self._validator.check(checked)
-            await self._conflicts.refuse([spec])
-            await self._safety.refuse([spec])
-            return _Update(spec, self._author(who, why or f"rollback to generation {revision.generation}"))
+            spec, generation = await self.rolled_back(document, to, complete)
+            return _Update(spec, self._author(who, why or f"rollback to generation {generation}"))
 
         async def stack_rolled_back(document: SpecDocument) -> _Update:
             rollback = await self._stacks().admit_rollback(document, to)
@@ -384,25 +390,28 @@ class Commands:
 
         if key.kind is Kind.STACK:
             return await self._update(key, stack_rolled_back, if_generation, again=True)
-        await self._refuse_owned("roll back", [key])
         return await self._update(key, rolled_back, if_generation)
 
-    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None) -> PlanView:
-        """Return the effects of a stack's rollback, and change nothing."""
-        document = await self._updatable(Key(Kind.STACK, stack), if_generation)
-        plan = (await self._stacks().admit_rollback(document, to)).plan
-        return replace(plan, changed=(), fields=())
+    async def rolled_back(self, document: SpecDocument, to: int | None, complete: Collection[int]) -> tuple[Spec, int]:
+        """Return the checked spec that `rollback` stores for a group or workload, and the generation it comes from."""
+        await self._refuse_owned("roll back", [document.key])
+        revision = revision_to(document, to, complete)
+        spec = sized_like(spec_of(revision.spec), spec_of(document.spec))
+        await self._validator.check(parse([SourceFile(f"generation {revision.generation}", to_json(spec).decode())]))
+        await self._conflicts.refuse([spec])
+        await self._safety.refuse([spec])
+        return spec, revision.generation
 
-    async def pause(self, key: Key, record: Record, who: str, why: str = "") -> ChangeView:
+    async def pause(
+        self, key: Key, record: Record, who: str, why: str = "", if_generation: int | None = None
+    ) -> ChangeView:
         """Pause rollouts. Healing and scaling continue (W49).
 
         An automatic pause becomes a manual one, which a new spec does not end.
         """
         for _ in range(WRITE_ATTEMPTS):
-            document = await self._catalog.sound(key)
-            if document.removed:
-                raise RefusedError(f"{key} is being deleted")
-            if document.paused is not None and not document.paused.automatic:
+            document = await self.updatable(key, if_generation)
+            if is_paused_by_user(document):
                 return ChangeView(str(key), "unchanged", document.generation)
             author = self._author(who, why)
             try:
@@ -413,14 +422,15 @@ class Commands:
             return ChangeView(str(key), "paused", document.generation)
         raise _changed_too_often(key)
 
-    async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def resume(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         """Resume rollouts. After an automatic pause, retry the failed rollout as a new generation (W47)."""
         for _ in range(WRITE_ATTEMPTS):
             document = await self._catalog.require(key)
+            await self.require_generation(key, if_generation)
             if document.paused is None:
                 return ChangeView(str(key), "unchanged", document.generation)
             if document.paused.automatic and not document.removed:
-                again = await self.retry(key, who, why or "resumed")
+                again = await self.retry(key, who, why or "resumed", if_generation)
                 return replace(again, change="resumed")
             try:
                 await self._catalog.set_paused(document, None)
@@ -443,7 +453,13 @@ def _changed_too_often(key: Key) -> ConflictError:
     return ConflictError(f"{key} was changed {WRITE_ATTEMPTS} times while it was being written; try again")
 
 
-def _scaled(spec: Spec, count: int) -> Spec:
+def is_paused_by_user(document: SpecDocument) -> bool:
+    """Whether the pause lasts until a resume. An automatic pause also ends with the next spec."""
+    return document.paused is not None and not document.paused.automatic
+
+
+def with_count(spec: Spec, count: int) -> Spec:
+    """Return the spec with another count. Raises RefusedError if it has no count."""
     if isinstance(spec, StackSpec):
         raise RefusedError(f"a stack has no count. Scale a service with `skep workload scale {spec.name}_SERVICE`")
     if isinstance(spec, WorkloadSpec):

@@ -35,14 +35,14 @@ from skep.controller.overview.monitor import Monitor
 from skep.controller.overview.readers import Sources
 from skep.controller.overview.replicas import ObjectState
 from skep.controller.ownership import OwnerProbes
-from skep.controller.preview import EffectPredictor, Preview
+from skep.controller.preview import EffectPredictor, Preview, with_origin
 from skep.controller.quorum_recovery import Recovery
 from skep.controller.reconciler import Actions, LastReconcile, Reconciler
 from skep.controller.replica_views import Now
 from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
 from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
-from skep.controller.stack_services import ClientLogins, StackServices, is_taken_over
+from skep.controller.stack_services import ClientLogins, RecentImages, StackServices, is_taken_over
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
@@ -60,6 +60,7 @@ from skep.model.views import (
     ApplyOptions,
     ChangeView,
     ClusterView,
+    DryRun,
     KeyView,
     Listed,
     NodeChangeView,
@@ -76,6 +77,7 @@ from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
 
 if TYPE_CHECKING:
+    from skep.controller.dry_runs import DryRuns
     from skep.controller.stacks.reconciler import StackReconciler
     from skep.controller.stacks.requests import StackRequests
 
@@ -162,7 +164,7 @@ class ControlPlane:
             self._stack_requests,
         )
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
-        self.client_logins = ClientLogins()
+        self.client_logins, self._recent_images = ClientLogins(), RecentImages(world.clock)
         self._owner_probes = OwnerProbes(world.clock, options.controller, self._managed_uids)
         self._reconcilers: dict[Kind, Reconciler] = {}
         self._records: RecordRepository | None = None
@@ -356,9 +358,9 @@ class ControlPlane:
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make, without storing anything."""
+        existing = {document.key: document for document in await self._catalog.list()}
         parsed, surveys = await self._commands.admit(files, options)
         specs = [one.spec for one in parsed]
-        existing = {document.key for document in await self._catalog.list()}
         await self._refresh(*(spec.key for spec in specs if spec.key in existing))
         preview = Preview(self._catalog, self._reconciler, self._effects, self._awaits_apply)
         others = iter(await preview.plan([spec for spec in specs if not isinstance(spec, StackSpec)], options))
@@ -366,7 +368,28 @@ class ControlPlane:
             await self._stack_requests().plan(surveys[spec.key], options) if spec.key in surveys else next(others)
             for spec in specs
         ]
-        return tuple(plans)
+        return tuple(
+            with_origin(plan, one, existing.get(one.spec.key)) for plan, one in zip(plans, parsed, strict=True)
+        )
+
+    async def dry_run(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
+        await self._catalog.require(key)
+        await self._refresh(key)
+        if request.command == "scale":
+            await self._refuse_scaling_if_taken_over(key)
+        return await self._dry_runs().plan(key, request)
+
+    async def available_commands(self, key: Key) -> tuple[str, ...]:
+        return await self._dry_runs().available(key)
+
+    def _dry_runs(self) -> "DryRuns":
+        from skep.controller.dry_runs import DryRuns  # noqa: PLC0415 - not needed at start-up
+
+        catalog, effects, awaits_apply = self._catalog, self._effects, self._awaits_apply
+        preview = Preview(catalog, self._reconciler, effects, awaits_apply)
+        return DryRuns(
+            catalog, self._commands, preview, effects, self._record, self.view, awaits_apply, self._stack_requests
+        )
 
     def _stack_requests(self) -> "StackRequests":
         from skep.controller.stacks import preview, requests, survey  # noqa: PLC0415 - not needed at start-up
@@ -377,7 +400,9 @@ class ControlPlane:
             catalog,
             survey.Surveyor(catalog, self._topology, world.clusters, world.static, objects, self._options.controller),
             objects,
-            preview.ServicePreview(catalog, self._effects, workloads, self._record, self.client_logins),
+            preview.ServicePreview(
+                catalog, self._effects, workloads, self._record, self.client_logins, self._recent_images
+            ),
             self._redeploy_reasons,
         )
 
@@ -430,19 +455,22 @@ class ControlPlane:
         await self._event_log.flush()
         return change
 
-    async def retry(self, key: Key, who: str, why: str = "") -> ChangeView:
-        return (await self._repair_records((await self._commands.retry(key, who, why),)))[0]
+    async def retry(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
+        return (await self._repair_records((await self._commands.retry(key, who, why, if_generation),)))[0]
 
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
+        await self._refuse_scaling_if_taken_over(key)
+        return await self._commands.scale(key, count, who, why, if_generation)
+
+    async def _refuse_scaling_if_taken_over(self, key: Key) -> None:
         document = await self._catalog.get(key)
         if document and document.owner and is_taken_over(document, await self._record(key)):
             raise RefusedError(
                 f"cannot scale {key}: another tool has deployed it, and scaling would undo that deploy. Run "
                 f"`skep stack deploy -c FILE {document.owner.stack}` first, or use `docker service scale`"
             )
-        return await self._commands.scale(key, count, who, why, if_generation)
 
     async def rollback(
         self, key: Key, to: int | None, who: str, why: str = "", if_generation: int | None = None
@@ -450,11 +478,8 @@ class ControlPlane:
         complete = complete_generations(await self._record(key))
         return await self._commands.rollback(key, to, who, why, if_generation, complete)
 
-    async def plan_rollback(self, stack: str, to: int | None, if_generation: int | None = None) -> PlanView:
-        return await self._commands.plan_rollback(stack, to, if_generation)
-
-    async def pause(self, key: Key, who: str, why: str = "") -> ChangeView:
-        change = await self._commands.pause(key, await self._record(key), who, why)
+    async def pause(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
+        change = await self._commands.pause(key, await self._record(key), who, why, if_generation)
         for one in await self._workloads_of(key):
             record = await self._record(one.key)
             if not one.removed and record.settled != one.generation:  # its rollout is under way
@@ -462,10 +487,11 @@ class ControlPlane:
         await self._event_log.flush()
         return change
 
-    async def resume(self, key: Key, who: str, why: str = "") -> ChangeView:
+    async def resume(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
+        await self._commands.require_generation(key, if_generation)
         for one in await self._workloads_of(key):
             await self._commands.resume(one.key, who, why)
-        change = await self._commands.resume(key, who, why)
+        change = await self._commands.resume(key, who, why, if_generation)
         await self._event_log.flush()
         return change
 
@@ -648,9 +674,11 @@ class ControlPlane:
         self._require_records()
         return await self._nodes.drain(node, cluster, who, why, force=force, dry_run=dry_run)
 
-    async def activate(self, node: str, cluster: str, who: str, why: str = "") -> NodeChangeView:
+    async def activate(
+        self, node: str, cluster: str, who: str, why: str = "", *, dry_run: bool = False
+    ) -> NodeChangeView:
         self._require_records()
-        return await self._nodes.activate(node, cluster, who, why)
+        return await self._nodes.activate(node, cluster, who, why, dry_run=dry_run)
 
     def _is_draining(self, cluster: str) -> bool:
         return cluster in self._reconciler(Kind.GROUP).drains.requested

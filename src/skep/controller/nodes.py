@@ -78,8 +78,10 @@ class Nodes:
         effects = await self._queue.add(found.cluster, found.node, drain)
         return NodeChangeView(await self._fresh_view(found), drain != before, effects)
 
-    async def activate(self, name: str, cluster: str, who: str, why: str) -> NodeChangeView:
+    async def activate(self, name: str, cluster: str, who: str, why: str, *, dry_run: bool) -> NodeChangeView:
         found = await self._find(name, cluster)
+        if dry_run:
+            return NodeChangeView(self._view(found), False)
         await self._queue.activate(found.cluster, found.node, who, why)
         return NodeChangeView(await self._fresh_view(found), found.node.availability != "active")
 

@@ -12,7 +12,7 @@ from skep.controller.revisions import as_begun, as_settled, fields, revision_at
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
-from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView
+from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView, PositionView
 from skep.planner import container_spec, service_spec
 from skep.planner.messages import (
     EVERYWHERE,
@@ -26,6 +26,7 @@ from skep.planner.messages import (
 )
 from skep.planner.planner import member_effects, replica_effects
 from skep.specs.canonical import to_json
+from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, spec_of
 
 # --- Effects on members
@@ -204,13 +205,16 @@ class Preview:
         """One plan for each spec, as if all of them had been accepted."""
         there = {d.key: d for d in await self._catalog.list()}
         wanted = {
-            s.key: _document_after(s, await self._catalog.before(s.key), options, again=self._awaits_apply(s.key))
+            s.key: document_after(s, await self._catalog.before(s.key), options, again=self._awaits_apply(s.key))
             for s in specs
         }
         world = tuple({**there, **wanted}.values())
-        return tuple([await self._one(wanted[s.key], there.get(s.key), world) for s in specs])
+        return tuple([await self.of_document(wanted[s.key], there.get(s.key), world) for s in specs])
 
-    async def _one(self, wanted: SpecDocument, before: SpecDocument | None, world: Sequence[SpecDocument]) -> PlanView:
+    async def of_document(
+        self, wanted: SpecDocument, before: SpecDocument | None, world: Sequence[SpecDocument]
+    ) -> PlanView:
+        """The plan for storing `wanted`, as if `world` were the stored documents."""
         desired, observed, plan = await self._reconciler(wanted.key.kind).preview(wanted, world)
         actions = tuple(_action(plan, a) for a in plan.actions)
         notes = tuple(explain_note(n, plan.key.name) for n in plan.notes)
@@ -241,12 +245,20 @@ class Preview:
         )
 
 
-def _document_after(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
+def document_after(spec: Spec, before: SpecDocument | None, options: ApplyOptions, *, again: bool) -> SpecDocument:
     """The document that accepting this spec would make."""
     text, resolve = to_json(spec), options.resolve and isinstance(spec, WorkloadSpec)
     if before is not None and not (again or resolve) and is_unchanged(before, text, options.adopt):
         return before
     return next_document(spec.key, text, before, uid="", adopt=options.adopt, resolve=resolve)
+
+
+def with_origin(plan: PlanView, source: ParsedSpec, before: SpecDocument | None) -> PlanView:
+    """Add the generation that the plan starts from, and the changed lines of its file."""
+    paths = [one.field for one in plan.fields if one.change != "removed"]
+    lines = {source.line} if plan.change == "created" else set(map(source.line_of, paths))
+    positions = () if plan.stack else tuple(PositionView(source.file, line) for line in sorted(lines))
+    return replace(plan, generation=before.generation if before and not before.removed else 0, positions=positions)
 
 
 def _pace(spec: Spec, plan: Plan, observed: Observed) -> tuple[str, ...]:

@@ -76,6 +76,29 @@ class ClientLogins:
         return self._logins.get(origin.stack, {}).get(image_of(origin.body))
 
 
+RECENT_IMAGE_S = 300.0
+
+
+class RecentImages:
+    """The images that recent plans chose. Registries limit requests, and an editor asks for a plan after every edit."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._chosen: dict[object, tuple[float, PinnedImage]] = {}
+
+    async def choose(
+        self, manager: Engine, spec: WorkloadSpec, live: Service, *, resolve: bool, login: str | None, reuse: bool
+    ) -> PinnedImage:
+        """Like `choose_image`. With `reuse`, repeats a recent choice if the service has not changed since."""
+        now_s, origin = self._clock.monotonic_s(), origin_of(spec)
+        key = (live.id, live.version, image_of(origin.body), origin.resolve_image, resolve)
+        self._chosen = {one: entry for one, entry in self._chosen.items() if now_s - entry[0] < RECENT_IMAGE_S}
+        if not reuse or key not in self._chosen:
+            image = await choose_image(manager, spec, live, resolve=resolve, login=login)
+            self._chosen[key] = (now_s, image)
+        return self._chosen[key][1]
+
+
 async def choose_image(
     manager: Engine, spec: WorkloadSpec, live: Service | None, *, resolve: bool, login: str | None = None
 ) -> PinnedImage:

@@ -5,6 +5,7 @@ The docstrings of the `…View` classes become OpenAPI descriptions, so they use
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Literal
 
 from skep.model.spec import Kind
 from skep.model.state import Condition
@@ -235,9 +236,22 @@ class UnmanagedStackView:
 
 
 @dataclass(frozen=True, slots=True)
+class PositionView:
+    """A line in one of the request's files, counted from 1."""
+
+    file: str
+    line: int
+
+
+@dataclass(frozen=True, slots=True)
 class PlanView:
-    """The plan for one object. `change` is created, configured, unchanged or removed. `changed`, `fields` and `effects`
-    are the same as in the ChangeView of an apply, and so is `stack`, which is null for other kinds."""
+    """The plan for one object. `change` is created, configured, unchanged, removed, paused or resumed. `changed`,
+    `fields` and `effects` are the same as in the ChangeView of an apply, and so is `stack`, which is null for other
+    kinds.
+
+    `generation` is the generation that the plan starts from, or 0 for a new object. Send it as `ifGeneration` to
+    confirm the plan. `restores` is the generation that a rollback returns to, or 0. `positions` are the changed lines.
+    """
 
     key: str
     change: str
@@ -247,6 +261,9 @@ class PlanView:
     fields: tuple[FieldView, ...] = ()
     effects: tuple[EffectView, ...] = ()
     stack: StackPlanView | None = None
+    generation: int = 0
+    restores: int = 0
+    positions: tuple[PositionView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -369,6 +386,17 @@ class NodeChangeView:
 
 
 @dataclass(frozen=True, slots=True)
+class DryRun:
+    """A command to preview. `count` belongs to scale, `to` to rollback, and `cascade` to delete."""
+
+    command: Literal["scale", "rollback", "retry", "pause", "resume", "delete"]
+    if_generation: int | None = None
+    count: int = 0
+    to: int | None = None
+    cascade: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class ApplyOptions:
     """Options of an apply request.
 
@@ -386,6 +414,10 @@ class ApplyOptions:
     if_generation: int | None = None
     logins: Mapping[str, Mapping[str, str]] = field(default_factory=dict, repr=False, compare=False)
     """The client's registry logins, by stack and image. They are kept in memory only."""
+    if_generations: Mapping[str, int] = field(default_factory=dict, hash=False)
+    """Like `if_generation`, by key, for files with several objects."""
+    cached_images: bool = False
+    """A stack's plan may reuse the registry responses of recent plans."""
 
 
 PLAIN = ApplyOptions()

@@ -11,7 +11,7 @@ from skep.controller.preview import EffectPredictor, of_found
 from skep.controller.reconciler import Reconciler
 from skep.controller.repository import SpecCatalog, next_document
 from skep.controller.revisions import fields, is_secret
-from skep.controller.stack_services import ClientLogins, choose_image
+from skep.controller.stack_services import ClientLogins, RecentImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
 from skep.model.engine import LIVE, Node, PinnedImage, Service, Task
@@ -60,6 +60,8 @@ class ServicePreview:
     reconciler: Reconciler
     record: ReadRecord
     client_logins: ClientLogins
+    images: RecentImages
+    reuse_images: bool = False
 
     async def plan(self, survey: Survey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
         """The services in the files, and then the others. `resolve`: find out whether image tags have moved."""
@@ -84,7 +86,9 @@ class ServicePreview:
         if pin := survey.restored_image(spec.name):
             image = PinnedImage(pin.image, pin.platforms)
         else:
-            image = await choose_image(swarm.manager, spec, live, resolve=resolve, login=self.client_logins.of(spec))
+            image = await self.images.choose(
+                swarm.manager, spec, live, resolve=resolve, login=self.client_logins.of(spec), reuse=self.reuse_images
+            )
 
         def compare(service: Service, nodes: Sequence[Node]) -> ServiceChange:
             return service_change(

@@ -77,6 +77,16 @@ class StackRequests:
             raise RefusedError("\n".join([heading, *map(str, faults)]))
         return Rollback(spec, deploy, await self.plan(survey, ApplyOptions()), outside)
 
+    async def plan_again(
+        self, document: SpecDocument, spec: StackSpec, rollback: Deploy | None, *, is_retry: bool
+    ) -> StackPlanView:
+        """Return the effects of retrying or resuming the newest deploy. A finished one has nothing to resume."""
+        if not is_retry and current_deploy(document).succeeded:
+            return StackPlanView()
+        survey = replace(await self._survey(spec, [spec]), rollback=rollback)
+        plan = await self.plan(survey, ApplyOptions(resolve=rollback is None and spec.resolve_image == "always"))
+        return replace(plan.stack or StackPlanView(), notes=tuple(_notes(survey, document)))
+
     async def outside_deploy(self, document: SpecDocument) -> Revision | None:
         """Return another tool's deploy as a revision. Calls the cluster only if a workload reports such a deploy."""
         spec, taken_over = stack_of(document.spec), await self._taken_over(document.key.name)
@@ -133,7 +143,7 @@ class StackRequests:
         # Without a reason to deploy, the tags have just been found unchanged.
         resolve = options.resolve or (is_new and not restores and spec.resolve_image == "always")
         try:
-            services = await self.services.plan(survey, resolve=resolve)
+            services = await replace(self.services, reuse_images=options.cached_images).plan(survey, resolve=resolve)
         except UnavailableError as error:
             survey = replace(survey, manager=None, services={}, unreachable=str(error))
             services = await self.services.plan(survey, resolve=False)

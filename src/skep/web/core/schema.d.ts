@@ -12,6 +12,7 @@ export interface ActionView {
 export interface ActivateBody {
   cluster?: string;
   why?: string;
+  dryRun?: boolean;
 }
 
 export interface ApplyBody {
@@ -22,6 +23,7 @@ export interface ApplyBody {
   kind?: "group" | "workload" | "stack" | null;
   why?: string;
   ifGeneration?: number | null;
+  ifGenerations?: Array<GenerationBody>;
 }
 
 export type Attention = "needs-you" | "under-way" | "on-purpose";
@@ -81,8 +83,8 @@ export interface DeleteBody {
 export interface DrainBody {
   cluster?: string;
   why?: string;
-  force?: boolean;
   dryRun?: boolean;
+  force?: boolean;
 }
 
 export interface DrainEffectView {
@@ -136,11 +138,17 @@ export interface FieldView {
   old: string;
   new: string;
   secret: boolean;
+  fileKey: string;
 }
 
 export interface FileBody {
   name: string;
   text: string;
+}
+
+export interface GenerationBody {
+  key: string;
+  generation: number;
 }
 
 export interface GroupSummary {
@@ -224,6 +232,7 @@ export interface MemberView {
   nodeAddress: string;
   availability: string;
   machine: string;
+  image: string;
 }
 
 export interface NodeChangeView {
@@ -302,6 +311,7 @@ export interface PlanBody {
   adopt?: boolean;
   resolve?: boolean;
   kind?: "group" | "workload" | "stack" | null;
+  cachedImages?: boolean;
 }
 
 export interface PlanView {
@@ -313,6 +323,14 @@ export interface PlanView {
   fields: Array<FieldView>;
   effects: Array<EffectView>;
   stack: StackPlanView | null;
+  generation: number;
+  restores: number;
+  positions: Array<PositionView>;
+}
+
+export interface PositionView {
+  file: string;
+  line: number;
 }
 
 export interface Problem {
@@ -462,6 +480,7 @@ export interface StackPlanBody {
   prune?: boolean;
   resolveImage?: "always" | "changed" | "never";
   rollbackOnFailure?: boolean;
+  cachedImages?: boolean;
 }
 
 export interface StackPlanResult {
@@ -475,6 +494,7 @@ export interface StackPlanView {
   totals: StackTotalsView;
   notes: Array<string>;
   restores: number;
+  plainEngine: boolean;
 }
 
 export interface StackServiceView {
@@ -512,4 +532,10 @@ export interface StatusBody {
   Image: string;
   DesiredCount: number;
   CurrentCount: number;
+}
+
+export interface UnmanagedStackView {
+  name: string;
+  cluster: string;
+  services: number;
 }

@@ -1,0 +1,55 @@
+"""The routes that preview a command, and the one that lists the commands that apply to an object."""
+
+from typing import Literal
+
+from fastapi import APIRouter
+
+from skep.api.control_plane_api import ControlPlaneApi
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.schemas import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute, answer, answers
+from skep.model.spec import Key, Kind
+from skep.model.views import DryRun, PlanView
+
+
+def dry_run_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
+    """POST /{name}/COMMAND/plan and GET /{name}/commands."""
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
+    view, with_body = answer(PlanView), problems(415)
+
+    async def plan(name: str, request: DryRun) -> PlanView:
+        return (await front.dry_run(Key(kind, name), request))[0]
+
+    @router.get("/{name}/commands", response_model=list[str], operation_id=f"list_{kind}_commands")
+    async def commands(name: str) -> tuple[str, ...]:
+        """List the commands that apply to the object now: apply, scale, rollback, retry, pause, resume, delete."""
+        return await front.available_commands(Key(kind, name))
+
+    @router.post("/{name}/delete/plan", response_model=answers(PlanView), operation_id=f"plan_{kind}_delete")
+    async def delete(name: str, cascade: bool = False, if_generation: IfGenerationQuery = None) -> tuple[PlanView, ...]:
+        """Preview a deletion without changing anything."""
+        return await front.dry_run(Key(kind, name), DryRun("delete", if_generation, cascade=cascade))
+
+    @router.post(
+        "/{name}/rollback/plan", response_model=view, operation_id=f"plan_{kind}_rollback", responses=with_body
+    )
+    async def rollback(name: str, body: RollbackBody) -> PlanView:
+        """Preview a rollback without changing anything."""
+        return await plan(name, DryRun("rollback", body.if_generation, to=body.to))
+
+    if kind is not Kind.STACK:
+
+        @router.post("/{name}/scale/plan", response_model=view, operation_id=f"plan_{kind}_scale", responses=with_body)
+        async def scale(name: str, body: ScaleBody) -> PlanView:
+            """Preview a new count without changing anything."""
+            return await plan(name, DryRun("scale", body.if_generation, count=body.count))
+
+    def add_route(command: Literal["retry", "pause", "resume"]) -> None:
+        @router.post(f"/{{name}}/{command}/plan", response_model=view, operation_id=f"plan_{kind}_{command}")
+        async def preview(name: str) -> PlanView:
+            """Preview the command without changing anything."""
+            return await plan(name, DryRun(command))
+
+    add_route("retry")
+    add_route("pause")
+    add_route("resume")
+    return router
