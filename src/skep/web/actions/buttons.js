@@ -1,0 +1,123 @@
+// The buttons of services, stacks, groups and machines. Each opens a plan, and none acts by itself.
+
+import { ApiError, get } from "../core/api.js";
+import { h, keep, patch } from "../core/dom.js";
+import { store } from "../core/store.js";
+import { latestOnly } from "./latest-only.js";
+import { mayChange, pathOf, targetOf } from "./target.js";
+
+/** @import { ProblemView } from "../core/schema.js" */
+/** @import { Target } from "./target.js" */
+/** @typedef {keyof typeof LABELS} Action */
+
+const LABELS = {
+  resume: "Resume…",
+  rollback: "Roll back…",
+  retry: "Retry…",
+  scale: "Scale…",
+  change: "Change…",
+  pause: "Pause…",
+  activate: "Activate…",
+  drain: "Drain…",
+  remove: "Remove…",
+};
+const ACTIONS = /** @type {Action[]} */ (Object.keys(LABELS));
+
+/** @type {Record<string, Action>} The server's commands whose buttons have another name. */
+const ACTION_OF_COMMAND = { apply: "change", delete: "remove" };
+
+/**
+ * One button, or null for a viewer and while the server is unreachable.
+ * @param {Action} action
+ * @param {Target} subject
+ * @param {{to?: number, label?: string, class?: string}} [options] `to` is the generation to roll back to.
+ * @returns {HTMLElement | null}
+ */
+export function actionButton(action, subject, options = {}) {
+  if (!mayChange()) return null;
+  const target = targetOf(subject);
+  const label = options.label ?? LABELS[action];
+  if (action === "change") {
+    const href = `#/apply/${target.kind}/${encodeURIComponent(target.name)}`;
+    return h("a", { key: action, class: `button ${options.class ?? ""}`, href }, label);
+  }
+  const onclick = async () => (await import("./dialog.js")).openDialog(action, target, options.to);
+  return h("button", { key: action, type: "button", class: options.class, "aria-haspopup": "dialog", onclick }, label);
+}
+
+/**
+ * The button for the command that the server recommends, if it has one.
+ * @param {ProblemView} problem
+ */
+export function problemButton(problem) {
+  const remedy = remedyOf(problem);
+  return remedy && actionButton(remedy.action, remedy.target);
+}
+
+/**
+ * @param {ProblemView} problem
+ * @returns {{action: Action, target: Target} | null}
+ */
+function remedyOf(problem) {
+  if (problem.command.startsWith("skep activate ")) {
+    return { action: "activate", target: { kind: "node", name: problem.subject } };
+  }
+  const match = /^skep (workload|stack|group) (rollback|retry|resume) (\S+)$/.exec(problem.command);
+  return match && { action: /** @type {Action} */ (match[2]), target: { kind: match[1], name: match[3] } };
+}
+
+/**
+ * All buttons that apply to the subject. They update themselves until the signal aborts.
+ * @param {Target} subject
+ * @param {AbortSignal} signal
+ * @returns {HTMLElement}
+ */
+export function actionButtons(subject, signal) {
+  const target = targetOf(subject);
+  const element = h("div", { class: "buttons" });
+  /** @type {string[]} */
+  let commands = [];
+  const draw = () => patch(element, buttons(target, target.kind === "node" ? nodeCommands(target.name) : commands));
+  const reload = latestOnly(
+    async () => /** @type {string[]} */ (await get(`${pathOf(target)}/commands`, signal)),
+    (result) => {
+      if (!(result instanceof ApiError)) commands = result;
+      else if (result.status === 404) commands = [];
+      draw();
+    },
+    signal,
+  );
+  /** @param {boolean} hasChanged */
+  const update = (hasChanged) => {
+    if (hasChanged && target.kind !== "node" && mayChange()) reload();
+    draw();
+  };
+  const key = `${target.kind}/${target.name}`;
+  store.subscribe((change) => update(change.all || change.events.some((event) => event.key === key)), signal);
+  update(true);
+  return keep(element);
+}
+
+/** @param {string} id */
+function nodeCommands(id) {
+  const node = store.nodes.get(id);
+  if (!node?.nodeId || node.state === "leaving" || store.isStale(node)) return [];
+  return { active: ["drain"], pause: ["activate", "drain"], drain: ["activate"] }[node.availability] ?? [];
+}
+
+/**
+ * @param {Target} target
+ * @param {string[]} commands
+ */
+function buttons(target, commands) {
+  const problems = store.problemsOf(target.kind, target.name);
+  const available = new Set(commands.map((command) => ACTION_OF_COMMAND[command] ?? command));
+  if (problems.every((problem) => problem.attention === "on-purpose")) available.delete("retry");
+  const remedy = problems
+    .map(remedyOf)
+    .find((one) => one?.target.kind === target.kind && one.target.name === target.name);
+  return ACTIONS.filter((action) => available.has(action)).map((action) => {
+    const isQuiet = action === "pause" || action === "remove";
+    return actionButton(action, target, { class: action === remedy?.action ? "primary" : isQuiet ? "quiet" : "" });
+  });
+}

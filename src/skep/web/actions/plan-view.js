@@ -1,0 +1,114 @@
+// Draws a plan, for the dialog and the apply screen.
+
+import { h, icon, loadStyles } from "../core/dom.js";
+import { capitalized } from "../core/format.js";
+import { localTimes } from "../core/time.js";
+
+/** @import { FieldView } from "../core/schema.js" */
+/** @import { Plan, PlanItem } from "./plan.js" */
+
+await loadStyles("plan");
+
+/** @type {Record<string, Parameters<typeof icon>[0]>} */
+const ICONS = {
+  created: "create",
+  removed: "remove",
+  stop: "remove",
+  replace: "replace",
+  unchanged: "ok",
+  paused: "on-purpose",
+  orphaned: "on-purpose",
+};
+const TIME_UNITS = { h: 3600e9, m: 60e9, s: 1e9, ms: 1e6 };
+const SIZE_UNITS = { GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10 };
+const DURATION_FIELD =
+  /^(StopGracePeriod|(Healthcheck|\w+Config|RestartPolicy)\.\w*(Interval|Timeout|Period|Delay|Monitor|Window))$/;
+
+/** @param {Plan} plan */
+export function planView({ items, cautions, notes }) {
+  return [
+    items.length > 0 && h("ul", { class: "plan" }, items.map(itemView)),
+    cautions.map((text) => caution(`${text}.`)),
+    notes.map((text) => h("p", { class: "dim" }, localTimes(capitalized(text).replace(/\.?$/, ".")))),
+  ];
+}
+
+/** @param {string} text */
+export function caution(text) {
+  return h("p", { class: "caution" }, icon("needs-you", "Caution"), h("span", null, text));
+}
+
+/** @param {Plan | undefined} plan */
+export function totalsView(plan) {
+  const totals = [...(plan?.totals ?? [])];
+  return h(
+    "p",
+    { class: "plan-totals" },
+    totals.map(([label, count]) =>
+      h("span", { class: count ? "" : "dim" }, h("strong", null, `${count}`), ` ${label}`),
+    ),
+  );
+}
+
+/** @param {PlanItem} item */
+function itemView({ name, change, fields, effects }) {
+  const caption = h("caption", { class: "sr-only" }, `Changed fields of ${name}`);
+  return h(
+    "li",
+    { "data-change": change },
+    icon(ICONS[change] ?? "change"),
+    h(
+      "div",
+      null,
+      h("p", null, h("strong", null, name), " ", h("span", { class: "dim" }, change)),
+      fields.length > 0 && h("table", { class: "plan-fields" }, caption, h("tbody", null, fields.map(fieldRow))),
+      effects.map((text) => text && h("p", null, capitalized(text))),
+    ),
+  );
+}
+
+/** @param {FieldView} field */
+function fieldRow(field) {
+  const values = field.secret
+    ? [field.change, h("span", { class: "dim" }, " (value hidden)")]
+    : comparison(withUnit(field.field, field.old), withUnit(field.field, field.new));
+  return h("tr", null, h("th", { scope: "row" }, field.fileKey || field.field), h("td", null, values));
+}
+
+/**
+ * Converts Docker's nanoseconds and bytes to the units of stack files, without rounding, and shortens digests.
+ * @param {string} field
+ * @param {string} value
+ */
+function withUnit(field, value) {
+  if (!/^[1-9]\d*$/.test(value)) return value.replace(/(@sha256:\w{12})\w{52}$/, "$1…");
+  const number = Number(value);
+  if (/^Resources\..*NanoCPUs$/.test(field)) return `${number / 1e9} CPU`;
+  const units = /^Resources\..*Bytes$/.test(field) ? SIZE_UNITS : DURATION_FIELD.test(field) ? TIME_UNITS : {};
+  const unit = Object.entries(units).find(([, size]) => number % size === 0);
+  return unit ? `${number / unit[1]}${unit[0]}` : value;
+}
+
+/**
+ * `old → new`, with their common start and end in grey.
+ * @param {string} before
+ * @param {string} after
+ */
+function comparison(before, after) {
+  const [left, right] = [before, after].map((text) => text.match(/[\w.-]+|./gsu) ?? []);
+  const shorter = Math.min(left.length, right.length);
+  let start = 0;
+  let end = 0;
+  while (start < shorter && left[start] === right[start]) start++;
+  while (start + end < shorter && left.at(-end - 1) === right.at(-end - 1)) end++;
+  /** @type {(words: string[], tag: "span" | "strong") => HTMLElement} */
+  const value = (words, tag) =>
+    h(
+      "span",
+      { class: "plan-value" },
+      words.length ? words.slice(0, start).join("") : "not set",
+      h(tag, null, words.slice(start, words.length - end).join("")),
+      words.slice(words.length - end).join(""),
+    );
+  return [value(left, "span"), " → ", value(right, "strong")];
+}

@@ -1,0 +1,87 @@
+// Asks the server for the plan of a command, and pairs it with the request that carries out that plan.
+
+import { send } from "../core/api.js";
+import { capitalized } from "../core/format.js";
+import { store } from "../core/store.js";
+import { activationPlan, drainPlan, objectPlan } from "./plan.js";
+import { pathOf } from "./target.js";
+
+/** @import { NodeChangeView, PlanView } from "../core/schema.js" */
+/** @import { Proposal } from "./review.js" */
+/** @import { Target } from "./target.js" */
+
+/**
+ * @param {string} action
+ * @param {Target} target
+ * @param {{count: number, to?: number}} input
+ * @returns {Promise<Proposal>}
+ */
+export async function propose(action, target, { count, to }) {
+  if (target.kind === "node") return proposeForNode(action, target.name);
+  if (action === "remove") return proposeRemoval(target);
+  const path = `${pathOf(target)}/${action}`;
+  const body = { scale: { count }, rollback: { to } }[action];
+  const view = /** @type {PlanView} */ (await send("POST", `${path}/plan`, body));
+  const labels = { scale: `Scale to ${count}`, rollback: `Roll back to ${view.restores}` };
+  const confirmed = { ...body, ...(view.restores ? { to: view.restores } : {}), ifGeneration: view.generation };
+  return {
+    plan: objectPlan([view]),
+    label: action === "scale" || action === "rollback" ? labels[action] : `${capitalized(action)} ${target.name}`,
+    hasChanges: view.change !== "unchanged",
+    nameToType: replacesMachines(view) ? target.name : "",
+    dependsOnCluster: target.kind === "stack",
+    run: (why) => (body ? send("POST", path, { ...confirmed, why }) : send("POST", `${path}?${queryOf(view, why)}`)),
+  };
+}
+
+/** @param {PlanView} view */
+export function replacesMachines(view) {
+  return view.effects.some(({ what, effect }) => what === "machine" && (effect === "replace" || effect === "remove"));
+}
+
+/**
+ * @param {PlanView} view
+ * @param {string} why
+ */
+function queryOf(view, why) {
+  return new URLSearchParams({ why, if_generation: `${view.generation}` });
+}
+
+/**
+ * @param {Target} target
+ * @returns {Promise<Proposal>}
+ */
+async function proposeRemoval(target) {
+  const views = /** @type {PlanView[]} */ (await send("POST", `${pathOf(target)}/delete/plan?cascade=true`));
+  const [own] = views.filter((view) => view.key === `${target.kind}/${target.name}`);
+  const cascade = views.length > 1;
+  return {
+    plan: objectPlan(views),
+    label: cascade ? `Remove ${target.name} and ${views.length - 1} more` : `Remove ${target.name}`,
+    hasChanges: true,
+    nameToType: target.name,
+    consent: cascade ? "Also remove everything else in this cluster" : "",
+    dependsOnCluster: cascade,
+    run: (why) => send("DELETE", `${pathOf(target)}?cascade=${cascade}&${queryOf(own, why)}`),
+  };
+}
+
+/**
+ * @param {string} action
+ * @param {string} id
+ * @returns {Promise<Proposal>}
+ */
+async function proposeForNode(action, id) {
+  const { nodeId, cluster } = store.nodes.get(id) ?? {};
+  const path = `${pathOf({ kind: "node", name: nodeId || id })}/${action}`;
+  const change = /** @type {NodeChangeView} */ (await send("POST", path, { cluster, dryRun: true }));
+  const force = change.effects.some((effect) => effect.needsForce);
+  return {
+    plan: action === "drain" ? drainPlan(change) : activationPlan(change),
+    label: `${capitalized(action)} ${change.node.name}`,
+    hasChanges: change.node.availability !== (action === "drain" ? "drained" : "active"),
+    consent: force ? "Drain even though services lose availability" : "",
+    dependsOnCluster: true,
+    run: (why) => send("POST", path, { cluster, why, ...(force ? { force } : {}) }),
+  };
+}

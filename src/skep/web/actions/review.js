@@ -1,0 +1,168 @@
+// The steps from a plan to its confirmation. Only the plan on the screen can be confirmed.
+
+import { ApiError } from "../core/api.js";
+import { announce, h, patch } from "../core/dom.js";
+import { store } from "../core/store.js";
+import { latestOnly } from "./latest-only.js";
+import { caution, totalsView } from "./plan-view.js";
+import { mayChange } from "./target.js";
+
+/** @import { Plan } from "./plan.js" */
+/**
+ * @typedef {object} Proposal
+ * @property {Plan} plan
+ * @property {string} label The text of the button that confirms it.
+ * @property {boolean} hasChanges
+ * @property {string} [nameToType] A name that the user must type first.
+ * @property {string} [consent] The label of a checkbox that the user must select first.
+ * @property {boolean} [dependsOnCluster] The plan can change without a new generation, so it is checked again.
+ * @property {(why: string) => Promise<unknown>} run
+ */
+/**
+ * @template {Proposal} P
+ * @typedef {object} ReviewOptions
+ * @property {string} label The button's text while there is no plan.
+ * @property {(isConfirming?: boolean) => Promise<P | null>} propose Resolves to null if the input is incomplete.
+ * @property {(result: P | ApiError | null) => import("../core/dom.js").Child} view
+ * @property {(proposal: P) => void} onDone
+ * @property {HTMLElement} [cancel]
+ */
+
+/** @template {Proposal} P */
+export class Review {
+  /** @type {P | null} */
+  #proposal = null;
+  #isPlanning = true;
+  #isRunning = false;
+  #failure = "";
+  #options;
+  #signal;
+  #schedule;
+  #body = h("div", { class: "plan-body", role: "group", "aria-label": "Plan", "aria-live": "polite", tabindex: "0" });
+  #alert = h("div", { role: "alert" });
+  #totals = h("div", null);
+  #consent = h("input", { type: "checkbox" });
+  #consentText = h("span", null);
+  #consentRow = h("label", { class: "plan-option" }, this.#consent, this.#consentText);
+  #name = h("input", { autocomplete: "off", autocapitalize: "off", spellcheck: "false" });
+  #nameText = h("strong", null);
+  #nameRow = h("label", { class: "plan-name" }, "Type ", this.#nameText, " to confirm", this.#name);
+  #why = h("input", { "aria-label": "Reason", placeholder: "Reason (optional)", maxlength: "1000" });
+  #button = h("button", { type: "submit" });
+
+  /**
+   * @param {ReviewOptions<P>} options
+   * @param {AbortSignal} signal
+   */
+  constructor(options, signal) {
+    this.#options = options;
+    this.#signal = signal;
+    this.#schedule = latestOnly(options.propose, (result) => this.#show(result), signal);
+    const footer = h("div", { class: "plan-footer" }, this.#totals, options.cancel, this.#button);
+    const parts = [this.#body, this.#alert, this.#consentRow, this.#nameRow, this.#why, footer];
+    this.form = h("form", { class: "plan-form", oninput: () => this.#draw() }, parts);
+    this.form.addEventListener("submit", (event) => {
+      event.preventDefault();
+      this.#confirm();
+    });
+    // Neither a held key nor the second click of a double click may confirm a plan that has just appeared.
+    this.form.addEventListener("keydown", (event) => {
+      if (event.repeat && (event.key === "Enter" || (event.key === " " && event.target === this.#button))) {
+        event.preventDefault();
+      }
+    });
+    this.#button.addEventListener("click", (event) => event.detail > 1 && event.preventDefault());
+    store.subscribe((change) => change.all && (store.online ? this.#plan(0) : this.#draw()), signal);
+    this.#body.append(h("p", { class: "dim" }, "Planning…"));
+    this.update();
+  }
+
+  /** Plans again after the input has changed. */
+  update(delayMs = 0) {
+    this.#failure = "";
+    this.#plan(delayMs);
+  }
+
+  /** Focuses the next control that the user needs. */
+  focus() {
+    (this.#proposal?.consent ? this.#consent : this.#proposal?.nameToType ? this.#name : this.#button).focus();
+  }
+
+  /** @param {number} delayMs */
+  #plan(delayMs) {
+    this.#isPlanning = true;
+    this.#schedule(delayMs);
+    this.#draw();
+  }
+
+  /** @param {P | ApiError | null} result */
+  #show(result) {
+    this.#proposal = result instanceof ApiError ? null : result;
+    this.#isPlanning = false;
+    this.#consent.checked = false;
+    if (result instanceof ApiError && result.message === this.#failure) this.#failure = "";
+    patch(this.#body, this.#options.view(result));
+    this.#draw();
+    if (document.activeElement === this.#button) this.focus();
+  }
+
+  get #isReady() {
+    const proposal = this.#proposal;
+    if (!proposal?.hasChanges || this.#isPlanning || this.#isRunning || !mayChange()) return false;
+    const isNamed = !proposal.nameToType || this.#name.value.trim() === proposal.nameToType;
+    return isNamed && (!proposal.consent || this.#consent.checked);
+  }
+
+  #draw() {
+    const { plan, label = this.#options.label, consent = "", nameToType = "" } = this.#proposal ?? {};
+    const alert = this.#failure || (store.online ? "" : "The server is unreachable. This plan may be out of date.");
+    patch(this.#alert, alert && caution(alert));
+    patch(this.#totals, totalsView(plan));
+    this.#body.ariaBusy = `${this.#isPlanning}`;
+    this.#consentRow.hidden = !consent;
+    this.#consentText.textContent = consent;
+    this.#nameRow.hidden = !nameToType;
+    this.#nameText.textContent = nameToType;
+    this.#button.textContent = label;
+    this.#button.className = consent || nameToType ? "primary danger" : "primary";
+    this.#button.ariaDisabled = `${!this.#isReady}`; // Unlike `disabled`, this keeps the focus.
+  }
+
+  async #confirm() {
+    const proposal = this.#proposal;
+    if (!proposal || !this.#isReady) return;
+    this.#isRunning = true;
+    this.#draw();
+    try {
+      const current = proposal.dependsOnCluster ? await this.#options.propose(true) : proposal;
+      if (this.#signal.aborted) return;
+      if (current && outline(current.plan) === outline(proposal.plan)) {
+        await proposal.run(this.#why.value.trim());
+        announce(`${proposal.label}: accepted`);
+        if (!this.#signal.aborted) this.#options.onDone(proposal);
+        return;
+      }
+      this.#failure = "The plan was out of date, so nothing was changed. Review the new plan.";
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      this.#failure = failureText(error);
+    } finally {
+      this.#isRunning = false;
+    }
+    this.#plan(0);
+  }
+}
+
+/**
+ * A plan without its counts of replicas, which change all the time during a rollout.
+ * @param {Plan} plan
+ */
+function outline({ items, cautions }) {
+  return JSON.stringify([items.map(({ name, change, fields }) => [name, change, fields]), cautions]);
+}
+
+/** @param {ApiError} error */
+function failureText(error) {
+  if (error.status === 0) return "The server did not respond. Check whether it made the change before you try again.";
+  return error.reason === "Conflict" ? `${error.message}. Review the new plan.` : error.message;
+}
