@@ -1,0 +1,106 @@
+// The history of an object: each revision with its changes, author and result.
+
+import { actionButton } from "../../actions/buttons.js";
+import { h, icon } from "../../core/dom.js";
+import { counted } from "../../core/format.js";
+import { link } from "../../core/parts.js";
+import { store } from "../../core/store.js";
+import { since } from "../../core/time.js";
+import { message } from "./events.js";
+import { section } from "./lists.js";
+
+/** @import { Child } from "../../core/dom.js" */
+/** @import { RevisionView } from "../../core/schema.js" */
+/** @import { Description } from "./description.js" */
+/** @import { Pager } from "./lists.js" */
+
+/** Further changes of a revision are collapsed. */
+const CHANGES_SHOWN = 3;
+
+const TITLES = { workload: "Releases", stack: "Deploys", group: "Revisions" };
+
+/**
+ * @param {Description} description
+ * @param {Pager} pager
+ * @param {string} [progress] How many members follow the newest revision.
+ */
+export function revisionList(description, pager, progress) {
+  const { value: revisions = [], error } = description.history;
+  const stack = description.status.value?.stack;
+  const { items, controls } = pager.split(revisions);
+  const rows = items.map((revision) => {
+    const isNewest = revision === revisions[0];
+    return h(
+      "li",
+      { key: revision.generation, class: "revision" },
+      h("b", { class: "num" }, String(revision.generation)),
+      result(revision, isNewest, description),
+      revision.restorable && !stack && rollbackButton(revision, description),
+      h(
+        "div",
+        { key: "text", class: "revision-text" },
+        changes(revision, revisions[revisions.indexOf(revision) + 1]),
+        isNewest && progress && h("p", { key: "progress" }, progress),
+        author(revision),
+      ),
+    );
+  });
+  return section(
+    TITLES[description.kind],
+    controls,
+    error && store.online && h("p", { key: "error" }, `Cannot load the history: ${error}`),
+    h("ol", { key: "list" }, rows),
+    stack && h("p", { key: "stack", class: "revision-hint" }, "To roll back, go to stack ", link("stack", stack), "."),
+  );
+}
+
+/**
+ * @param {RevisionView} revision
+ * @param {Description} description
+ */
+function rollbackButton({ generation }, { kind, name }) {
+  const options = { to: generation, label: `Roll back to ${generation}…`, class: "plain" };
+  return actionButton("rollback", { kind, name }, options);
+}
+
+/**
+ * Only the newest revision has a colour: earlier failures need no action.
+ * @param {RevisionView} revision
+ * @param {boolean} isNewest
+ * @param {Description} description
+ */
+function result(revision, isNewest, { kind, name }) {
+  if (!isNewest || revision.removed) return h("span", { class: "dim" }, revision.result);
+  if (revision.result === "succeeded") return h("span", { class: "badge" }, icon("ok"), "current");
+  const attention = store.attentionOf(kind, name) || "under-way";
+  return h("span", { class: `badge ${attention}` }, icon(attention), revision.result);
+}
+
+/**
+ * @param {RevisionView} revision
+ * @param {RevisionView | undefined} previous
+ * @returns {Child}
+ */
+function changes(revision, previous) {
+  const lines = revision.changed.map((text) => h("p", null, text.replaceAll(" -> ", " → ")));
+  if (lines.length === 0) return h("p", null, describeUnchanged(revision, previous));
+  const rest = lines.splice(CHANGES_SHOWN);
+  return [lines, rest.length > 0 && h("details", null, h("summary", null, counted(rest.length, "more change")), rest)];
+}
+
+/**
+ * @param {RevisionView} revision
+ * @param {RevisionView | undefined} previous
+ */
+function describeUnchanged({ removed, generation, image }, previous) {
+  if (removed) return "Deleted";
+  if (previous && !previous.removed) return "Same spec, applied again";
+  const origin = previous || generation === 1 ? "Created" : "Oldest kept revision";
+  return image ? `${origin} with ${image}` : origin;
+}
+
+/** @param {RevisionView} revision */
+function author({ whenSeconds, who, why, automatic }) {
+  const by = automatic ? ", automatic rollback" : ` by ${who}`;
+  return h("p", { key: "author", class: "dim" }, since(whenSeconds, " ago"), by, why && [": ", message(why)]);
+}

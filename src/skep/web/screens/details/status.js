@@ -1,0 +1,255 @@
+// The panel at the top of a screen: problems with their errors and advice, conditions, and the timeline.
+
+import { h, icon } from "../../core/dom.js";
+import { capitalized, counted } from "../../core/format.js";
+import { ATTENTION_LABELS, link } from "../../core/parts.js";
+import { store } from "../../core/store.js";
+import { countdown, since } from "../../core/time.js";
+import { message, timeline } from "./events.js";
+
+/** @import { Child } from "../../core/dom.js" */
+/** @import { Condition, Event, KeyView, ProblemView } from "../../core/schema.js" */
+/** @import { Description } from "./description.js" */
+/** @import { Step } from "./events.js" */
+
+/**
+ * @typedef {object} Status
+ * @property {string} kind
+ * @property {string} id
+ * @property {string} cluster
+ * @property {readonly ProblemView[]} problems Most urgent first.
+ * @property {string} summary The headline if there is no problem.
+ * @property {boolean} isReady
+ * @property {Event[]} events
+ * @property {Child} [details]
+ * @property {Step[]} [steps] Shown if no problem has a next step.
+ */
+
+/** Further problems are collapsed. */
+const PROBLEMS_SHOWN = 3;
+
+/** @param {Status} status */
+export function statusPanel(status) {
+  const shown = status.problems.slice(0, PROBLEMS_SHOWN);
+  const steps = shown.flatMap((problem) => stepsOf(problem, status));
+  const causes = [
+    shown.length === 0 && headline(icon(status.isReady ? "ok" : "under-way"), status.summary),
+    shown.map((problem) => cause(problem, status)),
+    moreProblems(status.problems.slice(PROBLEMS_SHOWN), status),
+    staleNote(status.cluster),
+    status.details,
+  ];
+  return panel(causes, timeline(status.events, steps.length ? steps : (status.steps ?? [])));
+}
+
+/**
+ * The panel of a workload, stack or group.
+ * @param {Description} description
+ * @param {Omit<Status, "kind" | "id" | "problems">} status
+ */
+export function objectPanel({ kind, name, status: { value: view, error } }, status) {
+  const problems = store.problemsOf(kind, name);
+  const details = [
+    view && [conditions(view.conditions), pendingWork(view, problems)],
+    error && store.online && note("error", `Cannot load the current conditions: ${error}`),
+  ];
+  const deletion = view?.removed ? { summary: "Being deleted", isReady: false } : {};
+  return statusPanel({ ...status, ...deletion, kind, id: name, problems, details });
+}
+
+/**
+ * @param {string} kind
+ * @param {Event[]} events
+ */
+export function removedPanel(kind, events) {
+  const text = headline(icon("remove"), `This ${kind} no longer exists, or skep no longer manages it`);
+  return panel(
+    [text, note("back", h("a", { class: "button", href: "#/" }, "Go to the overview"))],
+    timeline(events, []),
+  );
+}
+
+/**
+ * Summarises a count: "All 3 replicas are ready".
+ * @param {{ready: number, desired: number}} count
+ * @param {string} noun
+ * @param {string} [state]
+ */
+export function readiness({ ready, desired }, noun, state = "ready") {
+  const isReady = ready >= desired;
+  if (ready !== desired) return { isReady, summary: `${ready} of ${counted(desired, noun)} ${state}` };
+  if (desired === 0) return { isReady, summary: `No ${noun}s are desired` };
+  return { isReady, summary: desired === 1 ? `The ${noun} is ${state}` : `All ${counted(desired, noun)} are ${state}` };
+}
+
+/**
+ * The last error and the next step in a row of a table.
+ * @param {{error: string, next: string, nextAtSeconds: number}} item
+ */
+export function errorAndNextStep({ error, next, nextAtSeconds }) {
+  return [
+    error && h("code", { key: "error" }, error),
+    next && h("p", { key: "next" }, "Next: ", message(next), " ", nextAtSeconds > 0 && countdown(nextAtSeconds)),
+  ];
+}
+
+/**
+ * A problem in a row of a table.
+ * @param {ProblemView} problem
+ * @param {{kind: string, id: string}} subject
+ */
+export function problemNotes(problem, subject) {
+  return [h("p", { key: "cause" }, causeText(problem, subject)), errorAndNextStep(problem)];
+}
+
+/**
+ * @param {Child} causes
+ * @param {Child} history
+ */
+function panel(causes, history) {
+  return h(
+    "section",
+    { class: "status-panel", "aria-label": "Status" },
+    h("div", { class: "causes" }, causes),
+    history,
+  );
+}
+
+/**
+ * @param {Child} sign
+ * @param {Child} text
+ */
+function headline(sign, text) {
+  return h("h2", { key: "headline", class: "status-headline" }, sign, h("span", null, text));
+}
+
+/**
+ * @param {string} key
+ * @param {...Child} children
+ */
+function note(key, ...children) {
+  return h("p", { key, class: "status-note" }, children);
+}
+
+/**
+ * @param {ProblemView} problem
+ * @param {{kind: string, id: string}} subject
+ */
+function isOwn(problem, { kind, id }) {
+  return problem.kind === kind && problem.subject === id;
+}
+
+/**
+ * The problem of another object starts with a link to that object.
+ * @param {ProblemView} problem
+ * @param {{kind: string, id: string}} subject
+ */
+function causeText(problem, subject) {
+  if (isOwn(problem, subject)) return message(capitalized(problem.cause));
+  const hasScreen = problem.kind === "node" ? store.nodes.has(problem.subject) : problem.kind !== "cluster";
+  return [hasScreen ? link(problem.kind, problem.subject) : problem.name, ": ", message(problem.cause)];
+}
+
+/**
+ * @param {ProblemView} problem
+ * @param {Status} status
+ */
+function cause(problem, status) {
+  const { attention, sinceSeconds, error, advice, command } = problem;
+  const age = h("small", null, ATTENTION_LABELS[attention], sinceSeconds > 0 && [" · ", since(sinceSeconds)]);
+  const affected = problem.kind !== "workload" && isOwn(problem, status) ? problem.services : [];
+  const links = affected.map((service, index) => [index > 0 && ", ", link("workload", service)]);
+  return h(
+    "div",
+    { key: problem.id, class: `cause ${attention}` },
+    headline(icon(attention), [causeText(problem, status), " ", age]),
+    error && h("code", { key: "error", class: "cause-error" }, error),
+    advice && note("advice", message(capitalized(advice))),
+    command && note("command", h("code", { class: "cause-command" }, command)),
+    links.length > 0 && note("services", "Affects ", links),
+  );
+}
+
+/**
+ * @param {ProblemView[]} problems
+ * @param {Status} status
+ */
+function moreProblems(problems, status) {
+  const rows = problems.map((problem) => h("li", { key: problem.id }, causeText(problem, status)));
+  return collapsed("more problem", rows);
+}
+
+/**
+ * @param {string} noun
+ * @param {HTMLElement[]} rows
+ */
+function collapsed(noun, rows) {
+  const summary = h("summary", null, counted(rows.length, noun));
+  return rows.length > 0 && h("details", { key: noun, class: "status-note" }, summary, h("ul", null, rows));
+}
+
+/**
+ * @param {ProblemView} problem
+ * @param {Status} status
+ * @returns {Step[]}
+ */
+function stepsOf(problem, status) {
+  const steps = [
+    { text: problem.next, atSeconds: problem.nextAtSeconds },
+    { text: problem.then, atSeconds: problem.thenAtSeconds },
+  ].filter((step) => step.text);
+  return steps.map((step) =>
+    isOwn(problem, status) || step.text.includes(problem.name)
+      ? step
+      : { ...step, text: `${problem.name}: ${step.text}` },
+  );
+}
+
+/** @param {string} name */
+function staleNote(name) {
+  const cluster = store.clusters.get(name);
+  if (!cluster?.stale) return null;
+  const age = cluster.observedAtSeconds > 0 && [
+    " This screen shows its state of ",
+    since(cluster.observedAtSeconds),
+    " ago.",
+  ];
+  return note("stale", h("strong", null, `skep cannot read cluster ${name}.`), age);
+}
+
+/** @param {readonly Condition[]} list */
+function conditions(list) {
+  const rows = list.map((condition) =>
+    h(
+      "tr",
+      { key: condition.type },
+      h("th", { scope: "row" }, condition.type),
+      h("td", { class: "dim" }, condition.status ? "True" : "False"),
+      h(
+        "td",
+        { class: "condition-text" },
+        h("span", { class: "dim" }, condition.reason),
+        " ",
+        message(condition.message),
+      ),
+      h("td", { class: "dim num" }, condition.sinceSeconds > 0 && since(condition.sinceSeconds)),
+    ),
+  );
+  const props = { key: "conditions", class: "conditions", "aria-label": "Conditions" };
+  return rows.length > 0 && h("table", props, h("tbody", null, rows));
+}
+
+/**
+ * Running and postponed actions, except those that a condition or a problem already describes.
+ * @param {KeyView} view
+ * @param {readonly ProblemView[]} problems
+ */
+function pendingWork(view, problems) {
+  const shown = [...view.conditions.map((one) => one.message), ...problems.map((one) => one.cause)].join("\n");
+  /** @param {readonly string[]} texts */
+  const rows = (texts) => texts.filter((text) => !shown.includes(text)).map((text) => h("li", null, message(text)));
+  return [
+    view.kind !== "stack" && collapsed("running action", rows(view.doing)),
+    collapsed("note", rows(view.waiting)),
+  ];
+}

@@ -1,0 +1,58 @@
+// The screen of a service: its status, replicas, ports and releases.
+
+import { h } from "../core/dom.js";
+import { counted } from "../core/format.js";
+import { describeReplicas, readyCount } from "../core/parts.js";
+import { href } from "../core/router.js";
+import { store } from "../core/store.js";
+import { Description } from "./details/description.js";
+import { Pager, portList } from "./details/lists.js";
+import { replicaTable } from "./details/replicas.js";
+import { revisionList } from "./details/revisions.js";
+import { DetailScreen } from "./details/screen.js";
+import { objectPanel, readiness } from "./details/status.js";
+
+/** @import { ReplicaSummary, ServiceSummary } from "../core/schema.js" */
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+export function render(name, signal) {
+  const screen = new DetailScreen("service", name, signal);
+  const description = new Description("workload", name, screen.redraw, signal);
+  const table = replicaTable(screen);
+  const pagers = { ports: new Pager(screen.redraw), releases: new Pager(screen.redraw) };
+  return screen.start({
+    hasEvent: (event) => event.key === `workload/${name}`,
+    isAffected: (change) => change.services.has(name),
+    refresh: () => description.refresh(store.services.has(name)),
+    content(events) {
+      const service = store.services.get(name);
+      if (!service) return null;
+      const { stack, cluster, mode } = service;
+      const replicas = store.replicasOf(name);
+      const ports = [...new Set(description.status.value?.endpoints)].map((address) => ({ address }));
+      const summary = readiness(service, "replica", mode === "job" ? "complete" : "ready");
+      return {
+        breadcrumbs: [...(stack ? [{ label: stack, href: href("stack", stack) }] : []), { label: name }],
+        badge: readyCount("workload", name),
+        facts: [h("code", null, service.image), mode, cluster && `cluster ${cluster}`],
+        status: objectPanel(description, { ...summary, cluster, events }),
+        main: table.draw(replicas, replicas.length > 0 && !store.isStale(service) && describeReplicas(replicas)),
+        side: [portList(ports, pagers.ports), revisionList(description, pagers.releases, progress(service, replicas))],
+      };
+    },
+  });
+}
+
+/**
+ * Describes a rollout that has not reached all replicas.
+ * @param {ServiceSummary} service
+ * @param {ReplicaSummary[]} replicas
+ */
+function progress(service, replicas) {
+  const old = replicas.filter((replica) => replica.state === "old").length;
+  if (old === 0) return "";
+  return `${counted(old, "replica")} still on ${service.previousImage || "an earlier release"}`;
+}

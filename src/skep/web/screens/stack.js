@@ -1,0 +1,107 @@
+// The screen of a stack: its status, services, ports and deploys.
+
+import { h } from "../core/dom.js";
+import { byName, counted } from "../core/format.js";
+import { readyCount } from "../core/parts.js";
+import { href } from "../core/router.js";
+import { store } from "../core/store.js";
+import { Description, Resource } from "./details/description.js";
+import { message } from "./details/events.js";
+import { Pager, portList, Table } from "./details/lists.js";
+import { revisionList } from "./details/revisions.js";
+import { DetailScreen } from "./details/screen.js";
+import { objectPanel, problemNotes, readiness } from "./details/status.js";
+
+/** @import { KeyView, MemberView, ServiceSummary, StackServiceView } from "../core/schema.js" */
+/** @import { TableOptions } from "./details/lists.js" */
+
+/**
+ * A service has no summary until it is deployed, and no member until the stack's status is loaded.
+ * @typedef {{id: string, name: string, service?: ServiceSummary, member?: MemberView}} Row
+ */
+
+/** @type {TableOptions<Row>} */
+const SERVICES = {
+  title: "Services",
+  columns: [
+    { title: "Service", cell: nameLink },
+    { title: "Ready", class: "num", cell: (row) => row.service && readyCount("workload", row.id) },
+    { title: "State", class: "state", cell: (row) => row.member?.life },
+    { title: "Image", class: "name dim", cell: (row) => row.service && h("code", null, row.service.image) },
+    { title: "Problem and next step", class: "notes", cell: notes },
+  ],
+  key: (row) => row.id,
+  text: (row) => [row.id, row.service?.image, row.member?.life].join(" "),
+  isHealthy: (row) => Boolean(row.service) && !store.attentionOf("workload", row.id),
+  empty: "This stack has no services.",
+};
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+export function render(name, signal) {
+  const screen = new DetailScreen("stack", name, signal);
+  const description = new Description("stack", name, screen.redraw, signal);
+  /** @type {Resource<StackServiceView[]>} */
+  const published = new Resource(`${description.status.path}/services`, screen.redraw, signal);
+  description.perRollout.push(published);
+  const table = new Table(SERVICES, screen.redraw);
+  const pagers = { ports: new Pager(screen.redraw), deploys: new Pager(screen.redraw) };
+  /** @param {string} id A service, which may have been removed. */
+  const owns = (id) => id.startsWith(`${name}_`) && (store.services.get(id)?.stack ?? name) === name;
+  return screen.start({
+    hasEvent: ({ key }) => key === `stack/${name}` || owns(key.replace("workload/", "")),
+    isAffected: (change) => change.problems.has(`stack/${name}`) || [...change.services].some(owns),
+    // The overview does not list a stack that has no services yet, so only the server knows whether it exists.
+    refresh: () => description.refresh(true),
+    content(events) {
+      const { value: view, notFound, error } = description.status;
+      const rows = serviceRows(name, view);
+      if (notFound) return null;
+      if (!view && !error && rows.length === 0) return "loading";
+      const cluster = view?.cluster || rows[0]?.service?.cluster || "";
+      const count = view ?? { ready: rows.filter(SERVICES.isHealthy).length, desired: rows.length };
+      return {
+        breadcrumbs: [{ label: name }],
+        badge: readyCount("stack", name),
+        facts: [`stack of ${counted(rows.length, "service")}`, cluster && `cluster ${cluster}`],
+        status: objectPanel(description, { ...readiness(count, "service"), cluster, events }),
+        main: table.draw(rows),
+        side: [portList(ports(published.value ?? []), pagers.ports), revisionList(description, pagers.deploys)],
+      };
+    },
+  });
+}
+
+/**
+ * @param {string} stack
+ * @param {KeyView | undefined} view
+ * @returns {Row[]}
+ */
+function serviceRows(stack, view) {
+  const members = new Map(view?.members.map((member) => [member.id, member]));
+  const ids = new Set([...members.keys(), ...store.servicesOf(stack).map((service) => service.id)]);
+  return [...ids].sort(byName).map((id) => {
+    const member = members.get(id);
+    return { id, name: member?.slot ?? id.slice(stack.length + 1), service: store.services.get(id), member };
+  });
+}
+
+/** @param {StackServiceView[]} services */
+function ports(services) {
+  return services.flatMap(({ name, endpoints }) =>
+    [...new Set(endpoints)].map((address) => ({ address, service: name })),
+  );
+}
+
+/** @param {Row} row */
+function nameLink({ id, name, service }) {
+  return service ? h("a", { class: "row", href: href("service", id) }, name) : name;
+}
+
+/** @param {Row} row */
+function notes({ id, member }) {
+  const [problem] = store.problemsOf("workload", id);
+  return problem ? problemNotes(problem, { kind: "workload", id }) : member && message(member.detail);
+}
