@@ -1,0 +1,37 @@
+// Draws one line of a log.
+
+import { h } from "../../core/dom.js";
+import { clock, timestamp } from "../../core/time.js";
+import { styledText } from "../styled-text.js";
+import { styledRuns } from "./history.js";
+
+/** @import { LogLine } from './history.js' */
+
+/** A line can have 1 MiB, which takes long to lay out. The rest is shown on request. */
+const CHARACTERS_SHOWN = 2000;
+
+/** @param {LogLine} line */
+export function logRow({ time, replica, node, stream, text }) {
+  const seconds = Date.parse(`${time.slice(0, 19)}Z`) / 1000;
+  const content = h("span", { class: "log-text" }, coloured(text.slice(0, CHARACTERS_SHOWN)));
+  if (text.length > CHARACTERS_SHOWN) {
+    const onclick = () => content.replaceChildren(h("span", null, coloured(text)));
+    const label = `Show all ${text.length.toLocaleString("en")} characters`;
+    content.append("… ", h("button", { type: "button", class: "plain", onclick }, label));
+  }
+  return h(
+    "div",
+    { class: `log-line ${stream}` },
+    h("time", { title: timestamp(seconds) + time.slice(19, 23) }, clock(seconds)),
+    " ",
+    h("span", { class: "log-source", title: `${replica} on ${node}, ${stream}` }, replica),
+    " ",
+    stream === "stderr" && h("span", { class: "sr-only" }, "stderr "),
+    content,
+  );
+}
+
+/** @param {string} text */
+function coloured(text) {
+  return styledRuns(text).map((run) => styledText(run.text, run.style));
+}

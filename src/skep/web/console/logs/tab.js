@@ -1,0 +1,198 @@
+// The console's tab for logs: follows one stream, and only while the user can see it.
+
+import { ApiError, stream, whileVisible } from "../../core/api.js";
+import { h, icon, patch } from "../../core/dom.js";
+import { capitalized, sum } from "../../core/format.js";
+import { store } from "../../core/store.js";
+import { clock, now } from "../../core/time.js";
+import { ReplicaChoice } from "../replica-choice.js";
+import { LogList } from "./list.js";
+
+/** @import { StreamEvent } from '../../core/api.js' */
+/** @import { Subject } from '../replica-choice.js' */
+/** @import { LogLine } from './history.js' */
+
+/** The stream starts with about this many lines, which its containers share. */
+const TAIL_LINES = 2000;
+const TAIL_LINES_EACH = { least: 10, most: 1000 };
+const WARNINGS_KEPT = 20;
+
+export class LogsTab {
+  #subject;
+  #signal;
+  #choice;
+  #list;
+  #connection = new AbortController();
+  #isShown = false;
+  /** The request without its tail. Undefined before the first, and empty if there is no replica to read. */
+  #request = /** @type {string | undefined} */ (undefined);
+  #tail = 0;
+  #lastEventId = "";
+  #hasStopped = false;
+  /** @type {Map<string, number>} The time of each warning. */
+  #warnings = new Map();
+
+  #failed = h("input", { type: "checkbox", onchange: () => this.#select() });
+  #failedLabel = h("label", { class: "console-check" }, this.#failed, "Last failure");
+  #status = h("p", { class: "console-status" });
+  #warningList = h("div", { class: "log-warnings" });
+
+  /** @param {Subject} subject @param {(replica: string) => void} onChoice @param {AbortSignal} signal */
+  constructor(subject, onChoice, signal) {
+    this.#subject = subject;
+    this.#signal = signal;
+    this.#list = new LogList(signal);
+    /** @param {boolean} isByUser */
+    const onChange = (isByUser) => {
+      if (isByUser) onChoice(this.replica);
+      this.#select();
+    };
+    this.#choice = new ReplicaChoice(subject, "logs", onChange, signal);
+    const filter = h("input", {
+      type: "search",
+      "aria-label": "Filter the log",
+      placeholder: "Only lines with…",
+      autocapitalize: "off",
+      spellcheck: "false",
+      oninput: () => this.#list.setFilter(filter.value),
+    });
+    const legend = h("span", { class: "log-legend wide-only", "aria-hidden": true }, "stderr");
+    const tools = h("div", { class: "console-tools" }, this.#choice.element, filter, this.#failedLabel, legend);
+    this.element = h("div", null, tools, this.#list.element, this.#status, this.#warningList);
+    // A replica without a container has no log yet, and a deleted service may return.
+    store.subscribe(({ all, services }) => {
+      const name = this.replica || subject.name;
+      const mayHaveLog = all || [...services].some((id) => name.startsWith(id) || id.startsWith(name));
+      if (this.#hasStopped && !this.#failed.checked && mayHaveLog) this.#connect();
+    }, signal);
+  }
+
+  get replica() {
+    return this.#choice.value;
+  }
+
+  /** @param {{replica?: string}} target Without a replica, the choice stays. */
+  show({ replica }) {
+    this.#isShown = true;
+    if (replica !== undefined) {
+      this.#choice.choose(replica);
+      this.#failed.checked = false;
+    }
+    if (!this.#select()) this.#connect();
+  }
+
+  hide() {
+    this.#isShown = false;
+    this.#connection.abort();
+  }
+
+  focus() {
+    this.#list.focus();
+  }
+
+  /** Start again if the controls ask for another stream. Returns whether they do. */
+  #select() {
+    const name = this.replica || (this.#subject.kind === "service" ? this.#subject.name : "");
+    this.#failedLabel.hidden = !name;
+    this.#failed.checked &&= name !== "";
+    const path = name ? `workloads/${encodeURIComponent(name)}` : `stacks/${encodeURIComponent(this.#subject.name)}`;
+    const mode = this.#failed.checked ? "failed" : "follow";
+    const request = name || this.#choice.offersAll ? `/v1/${path}/logs?${mode}=true` : "";
+    if (request === this.#request) return false;
+    this.#request = request;
+    this.#restart();
+    return true;
+  }
+
+  #restart() {
+    const share = Math.floor(TAIL_LINES / (this.#failed.checked ? 1 : this.#replicaCount()));
+    this.#tail = Math.max(TAIL_LINES_EACH.least, Math.min(TAIL_LINES_EACH.most, share));
+    this.#lastEventId = "";
+    this.#hasStopped = false;
+    this.#clearWarnings();
+    patch(this.#status);
+    this.#list.setNotes({
+      start: `Starts with up to ${this.#tail.toLocaleString("en")} lines of each container.`,
+      empty: this.#request ? "Loading…" : "No replica that skep manages runs here.",
+    });
+    this.#list.clear();
+    this.#connect();
+  }
+
+  #replicaCount() {
+    const { kind, name } = this.#subject;
+    const isStack = kind === "stack" && !this.replica;
+    const services = isStack ? store.servicesOf(name).map(({ id }) => id) : [this.replica || name];
+    return sum(services, (service) => store.replicasByService.count(service));
+  }
+
+  #connect() {
+    this.#connection.abort();
+    this.#connection = new AbortController();
+    if (!this.#isShown || !this.#request || (this.#hasStopped && this.#failed.checked)) return;
+    this.#hasStopped = false;
+    whileVisible((signal) => this.#read(signal), AbortSignal.any([this.#signal, this.#connection.signal]));
+  }
+
+  /** @param {AbortSignal} signal */
+  async #read(signal) {
+    try {
+      await stream(`${this.#request}&tail=${this.#tail}`, (event) => this.#onEvent(event), signal, {
+        lastEventId: this.#lastEventId,
+        onOpen: () => patch(this.#status),
+        onError: (error) => patch(this.#status, `${capitalized(error.message)}. Trying again.`),
+      });
+    } catch (error) {
+      if (!(error instanceof ApiError)) throw error;
+      const retry = h("button", { type: "button", class: "plain", onclick: () => this.#restart() }, "Start again");
+      this.#list.setNotes({ empty: "No output." });
+      patch(this.#status, `${capitalized(error.message)}. `, retry);
+      this.#stop();
+    }
+  }
+
+  /** @param {StreamEvent} event */
+  #onEvent({ type, id, data }) {
+    this.#lastEventId = id || this.#lastEventId;
+    if (type === "lines") this.#list.add(/** @type {LogLine[]} */ (data));
+    if (type === "warning") this.#warn(/** @type {{replicas: string[], message: string}} */ (data));
+    if (type === "sources") this.#list.setNotes({ empty: this.#emptyNote(/** @type {unknown[]} */ (data).length) });
+    if (type !== "end") return;
+    if (!this.#failed.checked) patch(this.#status, `The log has ended, because the ${this.#owner} was removed.`);
+    this.#stop();
+  }
+
+  get #owner() {
+    return this.#subject.kind === "stack" && !this.replica ? "stack" : "service";
+  }
+
+  #stop() {
+    this.#hasStopped = true;
+    this.#connection.abort();
+  }
+
+  /** @param {number} containers */
+  #emptyNote(containers) {
+    if (!this.#failed.checked) return containers ? "No output yet." : "No container has started yet.";
+    return containers ? "The container that failed last has no output." : "No failed container was found.";
+  }
+
+  /** @param {{replicas: string[], message: string}} warning */
+  #warn({ replicas, message }) {
+    const text = replicas.length ? `${replicas.join(", ")}: ${message}` : capitalized(message);
+    this.#warnings.delete(text);
+    this.#warnings = new Map([[text, now()], ...[...this.#warnings].slice(0, WARNINGS_KEPT - 1)]);
+    const items = [...this.#warnings].map(([warning, at]) => h("li", null, h("time", null, clock(at)), " ", warning));
+    patch(
+      this.#warningList,
+      icon("needs-you", "Warnings", ""),
+      h("ul", { tabindex: 0, "aria-label": "Latest warnings" }, items),
+      h("button", { type: "button", class: "plain", onclick: () => this.#clearWarnings() }, "Dismiss"),
+    );
+  }
+
+  #clearWarnings() {
+    this.#warnings.clear();
+    patch(this.#warningList);
+  }
+}
