@@ -4,9 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from skep.controller.revisions import changes, fields, history_view
+from skep.controller.history_views import history_view
+from skep.controller.revisions import changes, fields
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, GroupSpec, PluginRef, Port, Spec, WorkloadSpec
+from skep.model.state import Record
 from skep.model.views import ApplyOptions, FieldView
 from skep.specs.canonical import to_json
 from tests.controller.desk import Desk, file
@@ -130,7 +132,7 @@ def test_each_revision_says_who_when_why_and_what() -> None:
         await desk.commands.retry(WEB, "ann")
         await desk.commands.remove(WEB, "bob", False, why="over")
         await desk.commands.apply([file(workload("web", 1, "web:3"))], "ann")
-        revisions = history_view(await desk.catalog.require(WEB), str)
+        revisions = history_view(await desk.catalog.require(WEB), Record(WEB), str)
         assert [(r.generation, r.who, r.why, r.removed, r.changed) for r in revisions] == [
             (6, "ann", "", False, ()),
             (5, "bob", "over", True, ()),

@@ -26,6 +26,7 @@ from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.exec_sessions import ExecSessions
 from skep.controller.group_readiness import GroupReadiness, KeyState
+from skep.controller.history_views import history_view
 from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.stream import MergedLog, SavedLog, WorkloadLogs
 from skep.controller.machine_groups import GroupBackend
@@ -40,7 +41,7 @@ from skep.controller.quorum_recovery import Recovery
 from skep.controller.reconciler import Actions, LastReconcile, Reconciler
 from skep.controller.replica_views import Now
 from skep.controller.repository import EventLog, RecordRepository, SpecCatalog
-from skep.controller.revisions import attribution, complete_generations, history_view, shown_spec
+from skep.controller.revisions import attribution, complete_generations, shown_spec
 from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
 from skep.controller.stack_services import ClientLogins, RecentImages, StackServices, is_taken_over
 from skep.controller.stacks.object_drivers import ObjectDrivers
@@ -617,7 +618,8 @@ class ControlPlane:
         return self._world.clock.monotonic_s() - seen.at_s if seen else float("inf")
 
     async def history(self, key: Key, hidden: bool = False) -> tuple[RevisionView, ...]:
-        return history_view(await self._catalog.require(key), self._world.secrets.keyed_hash if hidden else None)
+        document, record = await self._catalog.require(key), await self._record(key)
+        return history_view(document, record, self._world.secrets.keyed_hash if hidden else None)
 
     async def spec(self, key: Key, hidden: bool = False) -> str:
         spec = (await self._catalog.sound(key)).spec

@@ -9,13 +9,13 @@ import math
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import pairwise, zip_longest
+from itertools import pairwise
 from typing import Any, Literal
 
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
-from skep.model.spec import GroupSpec, Kind, Spec, StackSpec, WorkloadSpec
+from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Desired, Record, Revision
-from skep.model.views import FieldView, RevisionView
+from skep.model.views import FieldView
 from skep.planner.messages import explain_field
 from skep.specs.canonical import hidden_text, looks_secret, shown_text, stack_summary, to_json
 from skep.specs.validation import with_octal_modes
@@ -349,7 +349,7 @@ def is_secret(path: str, *texts: str) -> bool:
     return looks_secret(path, *texts)
 
 
-# --- History views
+# --- Texts for display
 
 
 def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
@@ -359,58 +359,6 @@ def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
     except InvalidError:
         return "{}" if hide else spec.decode(errors="replace")
     return with_octal_modes(hidden_text(read, hide) if hide else shown_text(read))
-
-
-def history_view(document: SpecDocument, hide: Callable[[str], str] | None = None) -> tuple[RevisionView, ...]:
-    """Return the kept revisions, newest first. `hide` masks sensitive values with a keyed hash (W48)."""
-    is_stack = document.key.kind is Kind.STACK
-    return tuple(
-        RevisionView(
-            r.generation,
-            r.who,
-            r.when_s,
-            r.removed,
-            shown_spec(r.spec, hide),
-            r.why,
-            _deploy_changes(b, r) if is_stack else _changed(b, r, hidden=hide is not None),
-            r.automatic,
-            _deploy_result(document, r) if is_stack else "",
-        )
-        for r, b in zip_longest(document.history, document.history[1:])
-    )
-
-
-def _changed(before: Revision | None, revision: Revision, *, hidden: bool) -> tuple[str, ...]:
-    if revision.removed or before is None or before.removed:
-        return ()
-    return changes(before.spec, revision.spec, hidden=hidden)
-
-
-def _deploy_result(document: SpecDocument, revision: Revision) -> str:
-    deploy = revision.deploy or Deploy()
-    if revision.removed:
-        return ""
-    if deploy.succeeded or deploy.failed:
-        return "succeeded" if deploy.succeeded else "failed"
-    if revision.generation < document.generation:
-        return "incomplete"
-    return "paused" if document.paused else "deploying"
-
-
-def _deploy_changes(before: Revision | None, revision: Revision) -> tuple[str, ...]:
-    deploy = revision.deploy or Deploy()
-    if deploy.restores:
-        return (f"rollback to generation {deploy.restores}",)
-    return tuple(dict.fromkeys((*deploy.changes, *(_moved_tags(before, revision) if before else ()))))
-
-
-def _moved_tags(before: Revision, revision: Revision) -> Iterator[str]:
-    """Describe the services of a stack whose unchanged tag has resolved to another image."""
-    earlier = {(one.service, one.image_spec): one.identity for one in before.deploy.images} if before.deploy else {}
-    for one in revision.deploy.images if revision.deploy else ():
-        old = earlier.get((one.service, one.image_spec), one.identity)
-        if old != one.identity:
-            yield image_change(one.service, f"@{old}", f"@{one.identity}")
 
 
 def image_change(service: str, old: str, new: str) -> str:

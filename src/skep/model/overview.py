@@ -157,7 +157,8 @@ class ServiceSummary:
 class ReplicaSummary:
     """A replica that should run. `id` is its name, such as web.3, and stays the same when it is replaced.
 
-    `node` is the ID of its node, or empty if it is not placed. `error` is its last error.
+    `node` is the ID of its node, or empty if it is not placed. `error` is its last error. `next` is its next
+    automatic step, due at wall time `nextAtSeconds`, or 0 if it has no set time.
     """
 
     id: str
@@ -167,6 +168,8 @@ class ReplicaSummary:
     since_s: float = 0.0
     restarts: int = 0
     error: str = ""
+    next: str = ""
+    next_at_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)

@@ -113,7 +113,8 @@ class RevisionView:
     an identical spec and for the oldest entry. `automatic` marks a rollback by skep after a failed rollout.
 
     For a stack, `changed` summarises the plan of the deploy. `result` is succeeded, failed, deploying, paused or
-    incomplete (replaced before it ended). It is empty for deletions and for other kinds.
+    incomplete (replaced before it ended). It is empty for deletions, and if skep no longer knows it. `image` is that of
+    a workload. `restorable`: a rollback to this revision is possible, and would change more than the count.
     """
 
     generation: int
@@ -125,6 +126,8 @@ class RevisionView:
     changed: tuple[str, ...] = ()
     automatic: bool = False
     result: str = ""
+    image: str = ""
+    restorable: bool = False
 
 
 @dataclass(frozen=True, slots=True)

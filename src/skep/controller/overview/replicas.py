@@ -127,7 +127,9 @@ class _SwarmReplicas:
         if state in UP or is_unknown:
             return ReplicaFacts(summary, origin=place)
         origin = node_id(view.cluster, earlier[-1].node_id) if earlier else ""
-        return ReplicaFacts(summary, _task_step(name, task, failed), origin)
+        delay_s = self.spec.restart.delay_s
+        step = _task_step(name, task, failed, RESTART_DELAY_S if delay_s is None else delay_s)
+        return ReplicaFacts(replace(summary, next=step.text, next_at_s=step.at_s), step, origin)
 
     def _state(self, task: Task, failed: Task | None) -> ReplicaState:
         """During the restart delay, a replica has the state of the task that `failed` just before."""
@@ -156,7 +158,7 @@ def _with_unique_names(replicas: Iterable[ReplicaFacts]) -> Iterator[ReplicaFact
         yield replace(replica, summary=summary)
 
 
-def _task_step(name: str, task: Task, failed: Task | None) -> Step:
+def _task_step(name: str, task: Task, failed: Task | None, delay_s: float) -> Step:
     if task.desired_state not in LIVE:
         return NO_STEP
     if task.state == "pending" and task.error:
@@ -164,9 +166,9 @@ def _task_step(name: str, task: Task, failed: Task | None) -> Step:
     if task.state == "starting":
         return Step(f"the Swarm is restarting {name}" if failed else f"{name} counts as ready once it is healthy")
     if task.desired_state == "ready" and failed is not None:
-        return Step(f"the Swarm retries {name}", round(task.created_s + RESTART_DELAY_S, 1))
+        return Step(f"the Swarm retries {name}", round(task.created_s + delay_s, 1))
     if task.state in ENDED:
-        return Step(f"the Swarm retries {name}", round(task.since_s + RESTART_DELAY_S, 1))
+        return Step(f"the Swarm retries {name}", round(task.since_s + delay_s, 1))
     return Step(f"the Swarm starts {name}")
 
 
@@ -179,8 +181,9 @@ def _containers(view: KeyView, forecast: Forecast, actuator: ContainerActuator, 
     def replica(slot: str, place: str, state: ReplicaState, since_s: float, coming: Next) -> ReplicaFacts:
         name, exits = f"{view.name}.{slot}", forecast.restarts(slot) if forecast.ledger.failures else None
         error, node = coming.error or (exits.message if exits else ""), node_id(view.cluster, place)
-        summary = ReplicaSummary(name, view.name, node, state, since_s, exits.count if exits else 0, error)
-        return ReplicaFacts(summary, step_of(name, coming, now))
+        restarts, step = exits.count if exits else 0, step_of(name, coming, now)
+        summary = ReplicaSummary(name, view.name, node, state, since_s, restarts, error, coming.text, step.at_s)
+        return ReplicaFacts(summary, step)
 
     for slot, (member, state) in best.items():
         if state is not ReplicaState.DEAD:

@@ -42,10 +42,11 @@ def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
 
 def successful(document: SpecDocument) -> list[Revision]:
     """The earlier revisions whose deploys succeeded, newest first."""
-    return [one for one in readable(_since_deletion(document)[1:]) if one.deploy and one.deploy.succeeded]
+    return [one for one in readable(since_deletion(document)[1:]) if one.deploy and one.deploy.succeeded]
 
 
-def _since_deletion(document: SpecDocument) -> list[Revision]:
+def since_deletion(document: SpecDocument) -> list[Revision]:
+    """The revisions since the stack was last deleted, newest first."""
     return list(takewhile(lambda revision: not revision.removed, document.history))
 
 
@@ -63,7 +64,7 @@ def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
         if str(generation) not in kept:
             raise NotFoundError(f"{document.key} has no generation {generation}; its history has {', '.join(kept)}")
         revision = revision_to(document, generation)
-        if revision not in _since_deletion(document):
+        if revision not in since_deletion(document):
             raise RefusedError(
                 f"{document.key} was deleted after revision {generation}, together with its configs and secrets. "
                 "Deploy the files of that revision instead"

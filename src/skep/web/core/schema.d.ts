@@ -385,6 +385,8 @@ export interface ReplicaSummary {
   sinceSeconds: number;
   restarts: number;
   error: string;
+  next: string;
+  nextAtSeconds: number;
 }
 
 export interface RevisionView {
@@ -397,6 +399,8 @@ export interface RevisionView {
   changed: Array<string>;
   automatic: boolean;
   result: string;
+  image: string;
+  restorable: boolean;
 }
 
 export interface RollbackBody {
@@ -452,6 +456,7 @@ export interface StackDeployBody {
   prune?: boolean;
   resolveImage?: "always" | "changed" | "never";
   rollbackOnFailure?: boolean;
+  cachedImages?: boolean;
   registryAuth?: Record<string, string> | null;
   why?: string;
   ifGeneration?: number | null;
