@@ -18,10 +18,14 @@ HTTP_ROUTES |= {"GET /v1/openapi.json"}
 WEBSOCKETS = {f"{WEBSOCKET} {route.path}" for route in APP.routes if isinstance(route, WebSocketRoute)}
 
 
-def test_viewers_get_every_get_route_except_exec() -> None:
+def test_viewers_get_every_get_route_except_exec_and_commands() -> None:
     """If a new route only reads, add it to VIEWER_ROUTES. Otherwise, list it here."""
     gets = {route for route in HTTP_ROUTES if route.startswith("GET ")} | WEBSOCKETS
-    assert gets - set(VIEWER_ROUTES) == {"GET /v1/workloads/{name}/exec", "WEBSOCKET /v1/workloads/{name}/exec"}
+    assert gets - set(VIEWER_ROUTES) == {
+        "GET /v1/workloads/{name}/exec",
+        "WEBSOCKET /v1/workloads/{name}/exec",
+        *(f"GET /v1/{kind}/{{name}}/commands" for kind in ("groups", "workloads", "stacks")),
+    }
     assert set(VIEWER_ROUTES) <= gets
 
 
