@@ -4,9 +4,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.api.front_double import FrontDouble
-
 from skep.api.routes import create_api
+from tests.api.front_double import FrontDouble
 
 PATH = Path(__file__).parents[2] / "src/skep/web/core/schema.d.ts"
 HEADER = """\

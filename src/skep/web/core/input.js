@@ -56,7 +56,7 @@ function onKey(event) {
 export function focusRow(step) {
   const rows = /** @type {HTMLElement[]} */ ([...byId("main").querySelectorAll(".row")]);
   if (step < 0) rows.reverse();
-  const current = rows.indexOf(document.activeElement);
+  const current = rows.indexOf(/** @type {HTMLElement} */ (document.activeElement));
   const next = rows.slice(current + 1).find((row) => row.checkVisibility());
   next?.focus({ preventScroll: true });
   next?.scrollIntoView({ block: "nearest" });

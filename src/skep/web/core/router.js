@@ -107,7 +107,7 @@ function updateTrail(path) {
   if (shownPath !== null) {
     const focused = document.activeElement;
     const link = focused?.closest("main a")?.getAttribute("href") ?? path;
-    const index = linksTo(link).indexOf(focused);
+    const index = linksTo(link).indexOf(/** @type {HTMLAnchorElement} */ (focused));
     trail.push({ path: shownPath, position: { scrollY, link, index } });
   }
   shownPath = path;

@@ -1,14 +1,94 @@
-// The first screen.
+// The first screen: the verdict, the problems, the replicas on each node, and the latest events.
 
-import { h } from "../../core/dom.js";
-import { problemRow } from "../../core/problem.js";
-import { live, store } from "../../core/store.js";
+import { mayChange } from "../../actions/target.js";
+import { h, patch } from "../../core/dom.js";
+import { findField, focusRow } from "../../core/input.js";
+import { STATE_LABELS, stateSquare } from "../../core/parts.js";
+import { store } from "../../core/store.js";
+import { Fleet } from "./fleet.js";
+import { Matrix } from "./matrix.js";
+import { ProblemList } from "./problem-list.js";
+import { recentEvents } from "./recent-events.js";
+import { Search } from "./search.js";
+import { summary } from "./summary.js";
+
+/** @import { Change } from '../../core/store.js' */
+
+const MATRIX_NODES_MAX = 24;
 
 /** @param {string} _argument @param {AbortSignal} signal */
 export function render(_argument, signal) {
-  return live(
-    h("ul", { class: "problems" }),
-    () => [...store.problems.values()].map((each) => problemRow(each)),
-    signal,
+  const screen = new OverviewScreen(signal);
+  store.subscribe((change) => screen.draw(change.all ? undefined : change), signal);
+  findField.addEventListener("input", () => screen.draw(), { signal });
+  findField.addEventListener("keydown", leaveFindField, { signal });
+  screen.draw();
+  return screen.element;
+}
+
+/** Enter and the down arrow lead to the first result. @param {KeyboardEvent} event */
+function leaveFindField(event) {
+  if (event.key !== "Enter" && event.key !== "ArrowDown") return;
+  event.preventDefault();
+  focusRow(1);
+}
+
+class OverviewScreen {
+  #summary = h("div", { class: "summary" });
+  #problems = new ProblemList();
+  #notice = h("div", { role: "status" });
+  #placement = h("section", { class: "placement", "aria-label": "Services and nodes" });
+  #events = h("section", { class: "recent-events" });
+  #columns = h("div", { class: "overview-columns" }, this.#placement, this.#events);
+  element = h("div", null, this.#summary, this.#problems.element, this.#notice, this.#columns);
+  /** @type {Matrix | Fleet | undefined} */
+  #view;
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    signal.addEventListener("abort", () => this.#view?.close());
+  }
+
+  /** @param {Change} [change] Without it, everything is drawn. */
+  draw(change) {
+    const search = new Search(findField.value);
+    if (!change || change.events.length) patch(this.#events, recentEvents());
+    if (change && !hasItems(change)) return;
+    patch(this.#summary, summary());
+    this.#problems.draw(search, change);
+    patch(this.#notice, notice(search));
+    this.#placement.hidden = store.nodes.size + store.services.size + store.groups.size === 0 || search.hasNoResults;
+    this.#placement.style.setProperty("--nodes", String(store.nodes.size));
+    const View = store.nodes.size > MATRIX_NODES_MAX ? Fleet : Matrix;
+    if (this.#view instanceof View) return this.#view.draw(search, search.isActive ? undefined : change);
+    this.#view?.close();
+    this.#view = new View();
+    this.#view.draw(search);
+    this.#placement.replaceChildren(this.#view.element, legend());
+  }
+}
+
+/** @param {Change} change */
+function hasItems({ problems, clusters, groups, nodes, services }) {
+  return [problems, clusters, groups, nodes, services].some((ids) => ids.size > 0);
+}
+
+/** @param {Search} search */
+function notice(search) {
+  if (search.hasNoResults) return h("p", { class: "no-results" }, `No service or node matches “${search.text}”.`);
+  if (store.services.size) return null;
+  const firstStep = mayChange()
+    ? h("p", null, h("a", { class: "button primary", href: "#/apply" }, "Paste a stack file or a spec"))
+    : h("code", null, "skep stack deploy -c stack.yml NAME --dry-run");
+  return h(
+    "div",
+    { class: "first-step" },
+    firstStep,
+    h("p", { class: "dim" }, "You see the plan before anything changes."),
   );
+}
+
+function legend() {
+  const entries = Object.entries(STATE_LABELS).map(([state, label]) => h("span", null, stateSquare(state), label));
+  return h("p", { class: "legend", "aria-hidden": true }, entries);
 }

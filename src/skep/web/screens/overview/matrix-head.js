@@ -1,0 +1,109 @@
+// The head of the matrix: a column for each node, with its group, status, CPU and memory.
+
+import { h } from "../../core/dom.js";
+import { amount } from "../../core/format.js";
+import { link, nodeBadge, nodeStatus, readyCount } from "../../core/parts.js";
+import { RESOURCES, shareOf } from "../../core/resources.js";
+import { href } from "../../core/router.js";
+import { store } from "../../core/store.js";
+
+/** @import { ResourceKind, Share } from '../../core/resources.js' */
+/** @import { NodeSummary } from '../../core/schema.js' */
+
+const INACTIVE = new Set(["down", "lost", "drained", "paused"]);
+
+/** The class of every cell in a node's column. @param {NodeSummary} node */
+export function columnClass(node) {
+  return INACTIVE.has(nodeStatus(node)) ? "inactive" : null;
+}
+
+/** @param {NodeSummary[]} nodes @param {boolean} hasUnplaced */
+export function matrixHead(nodes, hasUnplaced) {
+  /** @param {string} text */
+  const hiddenTitle = (text) => h("th", { scope: "col" }, h("span", { class: "sr-only" }, text));
+  const unplaced = hasUnplaced
+    ? h("th", { scope: "col", class: "dim" }, names("No node", "–"))
+    : hiddenTitle("No node");
+  const meters = /** @type {const} */ (["Reserved", "Used"]).flatMap((part) =>
+    RESOURCES.map((resource) => meterRow(nodes, resource, part)),
+  );
+  return [
+    h("tr", { class: "node-groups" }, h("td", { colspan: 3 }), groupTitles(nodes), h("td", null)),
+    h("tr", { class: "node-names" }, ["Service", "Image", "Ready"].map(hiddenTitle), nodes.map(nodeTitle), unplaced),
+    nodes.length > 0 && meters,
+  ];
+}
+
+/** Nodes that skep does not manage are grouped by their role. @param {NodeSummary[]} nodes */
+function groupTitles(nodes) {
+  const runs = Map.groupBy(nodes, ({ cluster, group, role }) => group || `${cluster}/${role}`);
+  return [...runs].map(([key, [{ cluster, group, role }, ...others]]) => {
+    const plainTitle = [(store.clusters.size > 1 || !role) && cluster, role && `${role}s`].filter(Boolean).join(" ");
+    const title = group
+      ? h("a", { href: href("group", group) }, h("span", { class: "long" }, `${group} `), readyCount("group", group))
+      : h("span", { class: "long" }, plainTitle || "nodes");
+    return h("th", { key, scope: "colgroup", colspan: others.length + 1 }, title);
+  });
+}
+
+/** @param {NodeSummary} node */
+function nodeTitle(node) {
+  const isRoleImplied = !node.group || node.group.startsWith(node.role);
+  const role = h("span", { class: "long" }, node.leader ? "leader" : isRoleImplied ? "" : node.role);
+  return h(
+    "th",
+    { key: node.id, scope: "col", class: columnClass(node) },
+    h("a", { href: href("node", node.id), title: node.name }, names(node.name, shortName(node.name))),
+    h("div", { class: "node-status" }, nodeStatus(node) ? nodeBadge(node) : role),
+  );
+}
+
+/** Narrow columns show the second text. Screen readers always read the first. @param {string} long @param {string} short */
+function names(long, short) {
+  return [h("span", { class: "long" }, long), h("span", { class: "short", "aria-hidden": true }, short)];
+}
+
+/** `w4` for wkr-04, and `3f9` for workers-3f9a0c. @param {string} name */
+function shortName(name) {
+  const [host = name] = name.split(/\.(?=[a-z])/i);
+  const number = /(?<![0-9a-f]{3})(?<![0-9])0*(\d{1,3})$/.exec(host)?.[1];
+  return number ? (number.length < 3 ? host[0] : "") + number : (host.split(/[-_]/).at(-1) || host).slice(0, 3);
+}
+
+/** @param {NodeSummary[]} nodes @param {ResourceKind} resource @param {"Reserved" | "Used"} part */
+function meterRow(nodes, resource, part) {
+  const label = `${resource.label} ${part.toLowerCase()}`;
+  const cells = nodes.map((node) => {
+    const share = shareOf([node], resource, part);
+    const content = share
+      ? meter(share, part === "Used" ? `${share.percent}%` : fraction(share, resource))
+      : h("span", { class: "sr-only" }, "unknown");
+    return h("td", { key: node.id, class: columnClass(node) }, content);
+  });
+  const title = h("th", { scope: "row", colspan: 3 }, label, h("span", { class: "short", "aria-hidden": true }, " %"));
+  return h("tr", { class: "node-load" }, title, cells, h("td", null));
+}
+
+/** @param {Share} share @param {string} text */
+function meter({ percent, isHigh, text: title }, text) {
+  const props = { class: isHigh ? "meter high" : "meter", style: `--filled: ${Math.min(percent, 100)}%`, title };
+  return h("span", props, names(text, String(percent)));
+}
+
+/** `1.5/4` cores, or `3/16 GiB`. @param {Share} share @param {ResourceKind} resource */
+function fraction(share, { field }) {
+  const [unit, suffix] = field === "memory" ? [2 ** 30, " GiB"] : [1, ""];
+  return `${amount(share.amount / unit)}/${amount(share.total / unit)}${suffix}`;
+}
+
+/** Groups without machines have no column. */
+export function emptyGroups() {
+  const used = new Set(Array.from(store.nodes.values(), (node) => node.group));
+  const links = [...store.groups.keys()]
+    .filter((id) => !used.has(id))
+    .sort()
+    .map((id) => [" ", link("group", id)]);
+  return (
+    links.length > 0 && h("p", { key: "empty-groups", class: "empty-groups dim" }, "Groups without machines:", links)
+  );
+}

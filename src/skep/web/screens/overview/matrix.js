@@ -1,0 +1,144 @@
+// A table of services and nodes, with a square for each replica. A change redraws only its rows.
+
+import { h, keep, patch } from "../../core/dom.js";
+import { imageTag } from "../../core/format.js";
+import { describeReplicas, link, nameInStack, readyCount } from "../../core/parts.js";
+import { href } from "../../core/router.js";
+import { store } from "../../core/store.js";
+import { Excerpt } from "./list-controls.js";
+import { columnClass, emptyGroups, matrixHead } from "./matrix-head.js";
+import { isNotable, sortedNodes, sortedServices, squares } from "./placement.js";
+import { Search } from "./search.js";
+
+/** @import { NodeSummary, ReplicaSummary, ServiceSummary } from '../../core/schema.js' */
+/** @import { Change } from '../../core/store.js' */
+
+const ROWS_AT_ONCE = 150;
+const SQUARES_IN_CELL = 24;
+/** The widths in pixels of the columns that are not nodes, and of a node's column with long texts. */
+const FIXED_WIDTH = 390;
+const LONG_COLUMN_WIDTH = 84;
+
+export class Matrix {
+  #columns = keep(h("colgroup", null));
+  #head = keep(h("thead", null));
+  #table = h("table", { class: "matrix" });
+  #footer = h("div", null);
+  element = h("div", null, h("div", { class: "matrix-frame" }, this.#table), this.#footer);
+
+  #search = new Search("");
+  /** @type {NodeSummary[]} */
+  #nodes = [];
+  #layout = "";
+  /** @type {ServiceSummary[]} */
+  #sorted = [];
+  /** @type {Map<string, HTMLElement>} */
+  #rows = new Map();
+  #excerpt = new Excerpt(ROWS_AT_ONCE, () => this.draw(this.#search));
+  #resizes = new ResizeObserver(() => requestAnimationFrame(() => this.#fit()));
+
+  constructor() {
+    this.#resizes.observe(this.element);
+  }
+
+  close() {
+    this.#resizes.disconnect();
+  }
+
+  /** @param {Search} search @param {Change} [change] Without it, every row is drawn. */
+  draw(search, change) {
+    this.#search = search;
+    this.#nodes = sortedNodes();
+    const layout = JSON.stringify(this.#nodes.map((node) => [node.id, columnClass(node)]));
+    const isNewLayout = layout !== this.#layout;
+    this.#layout = layout;
+    if (isNewLayout) this.#drawColumns();
+    const services = this.#services(change).filter(({ id }) => search.hasService(id));
+    const { items, more } = this.#excerpt.of(services, isNotable);
+    const rows = this.#rows;
+    this.#rows = new Map();
+    for (const service of items) {
+      const row = rows.get(service.id) ?? keep(h("tr", { "data-href": href("service", service.id) }));
+      if (!change || isNewLayout || change.services.has(service.id) || !rows.has(service.id))
+        this.#drawRow(row, service);
+      this.#rows.set(service.id, row);
+    }
+    patch(this.#head, matrixHead(this.#nodes, store.replicasByNode.count("") > 0));
+    const caption = h("caption", { class: "sr-only" }, "Services, and their replicas on each node");
+    patch(this.#table, caption, this.#columns, this.#head, this.#bodies(items));
+    patch(this.#footer, more, emptyGroups());
+  }
+
+  /** The services in order. They are sorted again only if one was added or removed. @param {Change} [change] */
+  #services(change) {
+    const current = this.#sorted.flatMap(({ id, stack }) => {
+      const service = store.services.get(id);
+      return service?.stack === stack ? service : [];
+    });
+    this.#sorted = change && current.length === store.services.size ? current : sortedServices();
+    return this.#sorted;
+  }
+
+  #drawColumns() {
+    /** @param {string} name */
+    const column = (name) => h("col", { class: `${name}-column` });
+    patch(this.#columns, ["name", "image", "count", ...this.#nodes.map(() => "node"), "unplaced"].map(column));
+    this.#table.classList.toggle("many", this.#nodes.length > 8);
+    this.#fit();
+  }
+
+  #fit() {
+    const width = (this.element.clientWidth || innerWidth) - FIXED_WIDTH;
+    this.#table.classList.toggle("tight", width < LONG_COLUMN_WIDTH * this.#nodes.length);
+  }
+
+  /** @param {ServiceSummary[]} services */
+  #bodies(services) {
+    const stacks = Map.groupBy(services, (service) => service.stack);
+    const all = Map.groupBy(this.#sorted, (service) => service.stack);
+    return [...stacks].map(([stack, own]) => {
+      const heading = (stack || stacks.size > 1) && this.#stackRow(stack, all.get(stack) ?? []);
+      return h(
+        "tbody",
+        { key: stack },
+        heading,
+        own.map(({ id }) => this.#rows.get(id)),
+      );
+    });
+  }
+
+  /** @param {string} stack @param {ServiceSummary[]} services */
+  #stackRow(stack, services) {
+    const ready = services.filter((service) => service.ready >= service.desired).length;
+    const remark = services.some((service) => store.isStale(service))
+      ? "state unknown"
+      : [`${ready} of ${services.length}`, h("span", { class: "wide-label" }, " at their count")];
+    const name = stack ? link("stack", stack, { class: "row" }) : "Workloads";
+    const title = h("th", { scope: "rowgroup", colspan: 3 }, name, " ", h("span", { class: "dim" }, remark));
+    const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }));
+    return h("tr", { class: "stack-row" }, title, cells, h("td", null));
+  }
+
+  /** @param {HTMLElement} row @param {ServiceSummary} service */
+  #drawRow(row, service) {
+    const { id, image, previousImage } = service;
+    const byNode = Map.groupBy(store.replicasOf(id), ({ node }) => (store.nodes.has(node) ? node : ""));
+    const [before, after] = [previousImage, image].map(imageTag);
+    row.className = isNotable(service) ? "notable" : "";
+    patch(
+      row,
+      h("th", { scope: "row" }, h("a", { class: "row", href: href("service", id), title: id }, nameInStack(service))),
+      h("td", { class: "image dim", title: image }, before && before !== after ? `${before} → ${after}` : after),
+      h("td", { class: "num" }, readyCount("workload", id)),
+      this.#nodes.map((node) => h("td", { class: columnClass(node) }, this.#cell(byNode.get(node.id)))),
+      h("td", null, this.#cell(byNode.get(""))),
+    );
+  }
+
+  /** @param {ReplicaSummary[] | undefined} replicas */
+  #cell(replicas) {
+    if (!replicas) return null;
+    const content = squares(replicas, SQUARES_IN_CELL, (replica) => this.#search.hasReplica(replica));
+    return h("div", { class: "squares", role: "img", "aria-label": describeReplicas(replicas) }, content);
+  }
+}

@@ -1,0 +1,49 @@
+// The parts that the matrix and the tiles share: the order of services and nodes, and the squares of replicas.
+
+import { h } from "../../core/dom.js";
+import { sortedBy } from "../../core/format.js";
+import { replicaSquare, stateSquare } from "../../core/parts.js";
+import { store } from "../../core/store.js";
+
+/** @import { NodeSummary, ReplicaSummary, ServiceSummary } from '../../core/schema.js' */
+
+/** Services by stack and name, so that their rows never move. Those without a stack come last. */
+export function sortedServices() {
+  return sortedBy(store.services.values(), ({ stack, id }) => `${stack ? `a${stack}` : "b"} ${id}`);
+}
+
+/** Nodes by cluster, group and name, with managers first. */
+export function sortedNodes() {
+  return sortedBy(store.nodes.values(), nodeOrder);
+}
+
+/** @param {NodeSummary} node */
+function nodeOrder({ cluster, role, group, name, id }) {
+  const isManager = (store.groups.get(group)?.role ?? role) === "manager";
+  return [cluster || "~", isManager ? "a" : "b", group, name, id].join(" ");
+}
+
+/** @param {ServiceSummary} service */
+export function isNotable(service) {
+  return service.ready < service.desired || store.problemsOf("workload", service.id).length > 0;
+}
+
+/**
+ * A square for each replica. Above `limit`, a square and a count for each state.
+ * @param {ReplicaSummary[]} replicas
+ * @param {number} limit
+ * @param {(replica: ReplicaSummary) => boolean} isLit The others are faded.
+ */
+export function squares(replicas, limit, isLit) {
+  if (replicas.length > limit) {
+    return [...Map.groupBy(replicas, (replica) => replica.state)].map(([state, some]) => {
+      const props = { key: state, class: some.some(isLit) ? "tally" : "tally faded" };
+      return h("span", props, stateSquare(state), some.length);
+    });
+  }
+  return replicas.map((replica) => {
+    const square = replicaSquare(replica);
+    if (!isLit(replica)) square.classList.add("faded");
+    return square;
+  });
+}

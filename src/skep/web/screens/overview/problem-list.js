@@ -1,0 +1,48 @@
+// The problems in three groups, by who acts next.
+
+import { problemButton } from "../../actions/buttons.js";
+import { h, patch } from "../../core/dom.js";
+import { ATTENTION_LABELS } from "../../core/parts.js";
+import { problemRow } from "../../core/problem.js";
+import { ATTENTIONS, byUrgency, store } from "../../core/store.js";
+import { Excerpt, watchUse } from "./list-controls.js";
+import { Search } from "./search.js";
+
+/** @import { Change, ListedProblem } from '../../core/store.js' */
+
+const ROWS_AT_ONCE = 12;
+
+export class ProblemList {
+  element = h("div", { class: "problems" });
+  #search = new Search("");
+  /** @type {ListedProblem[]} */
+  #shown = [];
+  #redraw = () => this.draw(this.#search);
+  #isInUse = watchUse(this.element, this.#redraw);
+  #groups = ATTENTIONS.map((attention) => ({ attention, excerpt: new Excerpt(ROWS_AT_ONCE, this.#redraw) }));
+
+  /** @param {Search} search @param {Change} [change] */
+  draw(search, change) {
+    if (change && !change.problems.size && !this.#shown.some((problem) => hasChangedParts(problem, change))) return;
+    const held = this.#isInUse() ? this.#shown.filter((problem) => problem.resolvedSeconds) : [];
+    const byId = new Map([...held, ...store.resolved.values(), ...store.problems.values()].map((one) => [one.id, one]));
+    const problems = [...byId.values()].filter((problem) => search.hasProblem(problem)).sort(byUrgency);
+    this.#search = search;
+    this.#shown = [];
+    const sections = this.#groups.map(({ attention, excerpt }) => {
+      const own = problems.filter((problem) => problem.attention === attention);
+      const { items, more } = excerpt.of(own, (problem) => store.problems.has(problem.id));
+      this.#shown.push(...items);
+      const rows = items.map((problem) => problemRow(problem, problemButton(problem)));
+      const heading = h("h2", null, ATTENTION_LABELS[attention]);
+      return rows.length > 0 && h("section", { key: attention, class: attention }, heading, h("ul", null, rows), more);
+    });
+    patch(this.element, sections);
+  }
+}
+
+/** A row also shows the counts of its subject and of the services that it explains. @param {ListedProblem} problem @param {Change} change */
+function hasChangedParts({ kind, subject, services }, change) {
+  if (kind === "stack") return change.services.size > 0;
+  return change.groups.has(subject) || [subject, ...services].some((id) => change.services.has(id));
+}

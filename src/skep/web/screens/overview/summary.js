@@ -1,0 +1,67 @@
+// The verdict in one sentence, and the totals of replicas, nodes and Raft members.
+
+import { h } from "../../core/dom.js";
+import { counted, sum } from "../../core/format.js";
+import { store } from "../../core/store.js";
+
+/** @import { Child } from '../../core/dom.js' */
+/** @import { ServiceSummary } from '../../core/schema.js' */
+
+export function summary() {
+  const services = [...store.services.values()];
+  const totals = [replicaTotal(services), nodeTotal(), raftTotal()].filter(Boolean);
+  return [h("h1", null, verdict(services)), totals.length > 0 && h("dl", { class: "totals" }, totals)];
+}
+
+/** The same sentence as in `skep top`. @param {ServiceSummary[]} services */
+function verdict(services) {
+  const known = services.filter((service) => !store.isStale(service));
+  const unknown = services.length - known.length;
+  const short = known.filter((service) => service.ready < service.desired).length;
+  const urgent = [...store.problems.values()].filter((problem) => problem.attention === "needs-you").length;
+  const but = urgent ? `, but ${counted(urgent, "problem")} ${urgent === 1 ? "needs" : "need"} you` : "";
+  if (services.length === 1) {
+    const { id } = services[0];
+    if (unknown) return `The state of ${id} is unknown`;
+    return short ? `${id} is not at its count` : `${id} is at its count${but}`;
+  }
+  if (short) {
+    const predicate = short === 1 ? "is not at its count" : "are not at their count";
+    return `${short} of ${services.length} services ${predicate}${unknown ? `, ${unknown} unknown` : ""}`;
+  }
+  if (unknown) return `The state of ${unknown} of ${services.length} services is unknown`;
+  return (services.length ? `All ${services.length} services are at their count` : "No services yet") + but;
+}
+
+/** @param {string} label @param {number} ready @param {number} desired @param {Child} remark */
+function total(label, ready, desired, remark) {
+  const value = h("dd", null, `${ready}/${desired}`, remark && h("span", { class: "dim" }, ", ", remark));
+  return h("div", { key: label }, h("dt", null, label), value);
+}
+
+function lastKnown() {
+  return [...store.clusters.values()].some((cluster) => cluster.stale) && "last known";
+}
+
+/** @param {ServiceSummary[]} services */
+function replicaTotal(services) {
+  const ready = sum(services, (service) => service.ready);
+  const desired = sum(services, (service) => service.desired);
+  return services.length > 0 && total("Replicas", ready, desired, lastKnown());
+}
+
+function nodeTotal() {
+  const ready = [...store.nodes.values()].filter((node) => node.state === "ready").length;
+  return store.nodes.size > 0 && total("Nodes", ready, store.nodes.size, lastKnown());
+}
+
+/** With several Swarms, the one that tolerates the fewest failures is named. */
+function raftTotal() {
+  const swarms = [...store.clusters.values()].filter((cluster) => cluster.managers && !cluster.stale);
+  const [weakest] = swarms.toSorted((a, b) => a.managersMayFail - b.managersMayFail);
+  if (!weakest) return null;
+  const reachable = sum(swarms, (swarm) => swarm.managersReachable);
+  const members = sum(swarms, (swarm) => swarm.managers);
+  const where = swarms.length > 1 ? ` in ${weakest.id}` : "";
+  return total("Managers", reachable, members, `${weakest.managersMayFail || "none"} may fail${where}`);
+}
