@@ -176,6 +176,8 @@ async def test_the_history_has_results_and_rollback_targets(p: Project) -> None:
     await p.sim.apply(workload("web", 3, "web:1"))
     await p.sim.clock.sleep(1)
     assert (await history(WEB))[0] == ("web:1", "deploying", False)
+    await p.sim.clock.sleep(120)
+    assert (await history(WEB))[0] == ("web:1", "failed", False)
     await p.sim.apply(workload("web", 4, "web:2"))
     await p.settle()
     assert await history(WEB) == [

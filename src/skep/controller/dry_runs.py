@@ -17,7 +17,7 @@ from skep.controller.stacks.history import retried, rollback_target
 from skep.model.errors import RefusedError, SkepError
 from skep.model.spec import Key, Kind, Spec
 from skep.model.views import ApplyOptions, DryRun, KeyView, PlanView, ServicePlanView, StackPlanView, StackTotalsView
-from skep.planner.messages import explain_field
+from skep.planner.messages import TRIED_AGAIN, explain_field
 from skep.store.documents import SpecDocument, spec_of
 
 if TYPE_CHECKING:
@@ -28,7 +28,6 @@ OBSERVE_S = 3.0
 
 PAUSED = "rollouts wait until you resume them. Healing and scaling continue"
 SWARM_CONTINUES = "a Swarm finishes any service update that it has already started"
-RETRIED = "resets the back-off, and retries failed work now"
 STILL_PAUSED = "rollouts are paused: a new template waits until you resume them"
 STACK_REMOVED = "removes the stack's networks, configs and secrets, and keeps its volumes"
 
@@ -86,7 +85,8 @@ class DryRuns:
             case "rollback":
                 return await self._rollback(document, request.to)
             case "retry":
-                return _noted(await self._repeat(document), RETRIED)
+                plan = await self._repeat(document)
+                return plan if TRIED_AGAIN in plan.notes else _noted(plan, TRIED_AGAIN)
             case "pause" if not is_paused_by_user(document):
                 notes = (PAUSED,) if document.key.kind is Kind.GROUP else (PAUSED, SWARM_CONTINUES)
                 return PlanView(str(document.key), "paused", notes=notes)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from skep.controller.revisions import changes, complete_generations, image_change, same_but_for_count, shown_spec
 from skep.controller.stacks.history import current_deploy, differs, since_deletion, stack_of
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.state import Deploy, Record, Revision
+from skep.model.state import ConditionType, Deploy, Record, Revision
 from skep.model.views import RevisionView
 from skep.store.documents import SpecDocument, is_readable, spec_of
 
@@ -69,10 +69,20 @@ def _rollout_result(document: SpecDocument, revision: Revision, newer: Revision 
     complete, end = complete_generations(record), newer.generation if newer else math.inf
     if any(revision.generation <= generation < end for generation in complete):
         return "succeeded"
-    if newer.automatic if newer else document.paused and document.paused.automatic:
+    if newer.automatic if newer else _has_stopped(document, record):
         return "failed"
     is_forgotten = newer and revision.generation < min(complete, default=math.inf)
     return "" if is_forgotten else _unfinished(document, revision)
+
+
+def _has_stopped(document: SpecDocument, record: Record) -> bool:
+    """Whether skep has given up on the newest generation. An automatic rollback reports the failure before it."""
+    if document.paused:
+        return document.paused.automatic
+    return record.observed_generation == document.generation and any(
+        one.type is ConditionType.PROGRESSING and not one.status and one.reason != ConditionType.ROLLED_BACK
+        for one in record.conditions
+    )
 
 
 def _unfinished(document: SpecDocument, revision: Revision) -> str:

@@ -21,6 +21,8 @@ const LABELS = {
   drain: "Drain…",
   remove: "Remove…",
 };
+/** @type {Partial<Record<Action, Action>>} A button that turns into its opposite keeps the focus. */
+const OPPOSITES = { resume: "pause", activate: "drain" };
 const ACTIONS = /** @type {Action[]} */ (Object.keys(LABELS));
 
 /** @type {Record<string, Action>} The server's commands whose buttons have another name. */
@@ -41,8 +43,15 @@ export function actionButton(action, subject, options = {}) {
     const href = `#/apply/${target.kind}/${encodeURIComponent(target.name)}`;
     return h("a", { key: action, class: `button ${options.class ?? ""}`, href }, label);
   }
-  const onclick = async () => (await import("./dialog.js")).openDialog(action, target, options.to);
-  return h("button", { key: action, type: "button", class: options.class, "aria-haspopup": "dialog", onclick }, label);
+  const onclick = async () =>
+    (await import("./dialog.js")).openDialog(action, target, titleOf(action, target), options.to);
+  const props = { key: OPPOSITES[action] ?? action, type: "button", class: options.class, "aria-haspopup": "dialog" };
+  return h("button", { ...props, onclick, onkeydown: ignoreHeldEnter }, label);
+}
+
+/** The Enter that has confirmed a plan must not open the next one. @param {KeyboardEvent} event */
+function ignoreHeldEnter(event) {
+  if (event.repeat && event.key === "Enter") event.preventDefault();
 }
 
 /**
@@ -55,10 +64,31 @@ export function problemButton(problem) {
 }
 
 /**
+ * The recommended command as a button that names its target. Null if it is among the screen's own buttons.
+ * @param {ProblemView} problem
+ * @param {Target} shown
+ */
+export function otherTargetButton(problem, shown) {
+  const remedy = remedyOf(problem);
+  if (!remedy || isSame(remedy.target, shown)) return null;
+  return actionButton(remedy.action, remedy.target, { label: `${titleOf(remedy.action, remedy.target)}…` });
+}
+
+/** `Roll back web`. @param {Action} action @param {Target} target */
+function titleOf(action, { kind, name }) {
+  return `${LABELS[action].replace("…", "")} ${(kind === "node" && store.nodes.get(name)?.name) || name}`;
+}
+
+/** @param {Target | undefined} one @param {Target} other */
+function isSame(one, other) {
+  return one?.kind === other.kind && one.name === other.name;
+}
+
+/**
  * @param {ProblemView} problem
  * @returns {{action: Action, target: Target} | null}
  */
-function remedyOf(problem) {
+export function remedyOf(problem) {
   if (problem.command.startsWith("skep activate ")) {
     return { action: "activate", target: { kind: "node", name: problem.subject } };
   }
@@ -101,7 +131,7 @@ export function actionButtons(subject, signal) {
 /** @param {string} id */
 function nodeCommands(id) {
   const node = store.nodes.get(id);
-  if (!node?.nodeId || node.state === "leaving" || store.isStale(node)) return [];
+  if (!node?.nodeId || node.state === "leaving" || node.state === "lost" || store.isStale(node)) return [];
   return { active: ["drain"], pause: ["activate", "drain"], drain: ["activate"] }[node.availability] ?? [];
 }
 
@@ -113,9 +143,7 @@ function buttons(target, commands) {
   const problems = store.problemsOf(target.kind, target.name);
   const available = new Set(commands.map((command) => ACTION_OF_COMMAND[command] ?? command));
   if (problems.every((problem) => problem.attention === "on-purpose")) available.delete("retry");
-  const remedy = problems
-    .map(remedyOf)
-    .find((one) => one?.target.kind === target.kind && one.target.name === target.name);
+  const remedy = problems.map(remedyOf).find((one) => isSame(one?.target, target));
   return ACTIONS.filter((action) => available.has(action)).map((action) => {
     const isQuiet = action === "pause" || action === "remove";
     return actionButton(action, target, { class: action === remedy?.action ? "primary" : isQuiet ? "quiet" : "" });

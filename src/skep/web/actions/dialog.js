@@ -2,7 +2,6 @@
 
 import { ApiError } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { capitalized } from "../core/format.js";
 import { go } from "../core/router.js";
 import { store } from "../core/store.js";
 import { TYPING_DELAY_MS } from "./latest-only.js";
@@ -15,19 +14,18 @@ import { Review } from "./review.js";
 /**
  * @param {string} action
  * @param {Target} target
+ * @param {string} title
  * @param {number} [to] The generation to roll back to.
  */
-export function openDialog(action, target, to) {
+export function openDialog(action, target, title, to) {
   if (document.querySelector(".plan-dialog[open]")) return;
   const closed = new AbortController();
   const dialog = h("dialog", { class: "plan-dialog", "aria-labelledby": "plan-title" });
-  const verb = action === "rollback" ? "Roll back" : capitalized(action);
-  const name = (target.kind === "node" && store.nodes.get(target.name)?.name) || target.name;
   const desired = (target.kind === "group" ? store.groups : store.services).get(target.name)?.desired ?? 0;
   const count = h("input", { type: "number", min: "0", required: true, value: `${desired}` });
   const review = new Review(
     {
-      label: verb,
+      label: title,
       propose: async () => (count.validity.valid ? propose(action, target, { count: count.valueAsNumber, to }) : null),
       view(result) {
         if (result instanceof ApiError) return caution(result.message);
@@ -41,7 +39,7 @@ export function openDialog(action, target, to) {
     },
     closed.signal,
   );
-  dialog.append(h("h2", { id: "plan-title" }, `${verb} ${name}`), review.form);
+  dialog.append(h("h2", { id: "plan-title" }, title), review.form);
   dialog.addEventListener("close", () => {
     closed.abort();
     dialog.remove();

@@ -38,16 +38,14 @@ export function caution(text) {
   return h("p", { class: "caution" }, icon("needs-you", "Caution"), h("span", null, text));
 }
 
-/** @param {Plan | undefined} plan */
+/** One line for each noun: `Replicas: 2 to create, 0 to replace`. @param {Plan | undefined} plan */
 export function totalsView(plan) {
-  const totals = [...(plan?.totals ?? [])];
-  return h(
-    "p",
-    { class: "plan-totals" },
-    totals.map(([label, count]) =>
-      h("span", { class: count ? "" : "dim" }, h("strong", null, `${count}`), ` ${label}`),
-    ),
-  );
+  return Object.entries(plan?.totals ?? {}).map(([noun, byVerb]) => {
+    const counts = Object.entries(byVerb).map(([verb, count]) =>
+      h("span", { class: count ? "" : "dim" }, h("strong", null, count), ` to ${verb} `),
+    );
+    return h("p", { class: "plan-totals" }, h("span", { class: "dim" }, `${capitalized(noun)}s `), counts);
+  });
 }
 
 /** @param {PlanItem} item */
@@ -84,7 +82,7 @@ function withUnit(field, value) {
   if (!/^[1-9]\d*$/.test(value)) return value.replace(/(@sha256:\w{12})\w{52}$/, "$1…");
   const number = Number(value);
   if (/^Resources\..*NanoCPUs$/.test(field)) return `${number / 1e9} CPU`;
-  const units = /^Resources\..*Bytes$/.test(field) ? SIZE_UNITS : DURATION_FIELD.test(field) ? TIME_UNITS : {};
+  const units = /^Resources\..*(Bytes|Memory)$/.test(field) ? SIZE_UNITS : DURATION_FIELD.test(field) ? TIME_UNITS : {};
   const unit = Object.entries(units).find(([, size]) => number % size === 0);
   return unit ? `${number / unit[1]}${unit[0]}` : value;
 }

@@ -5,22 +5,23 @@ import { counted } from "../core/format.js";
 /** @import { DrainEffectView, EffectView, FieldView, NodeChangeView, PlanView } from "../core/schema.js" */
 /** @import { ServicePlanView, StackPlanView } from "../core/schema.js" */
 /** @typedef {{name: string, change: string, fields: FieldView[], effects: string[]}} PlanItem */
-/** @typedef {{items: PlanItem[], cautions: string[], notes: string[], totals: Map<string, number>}} Plan */
+/** @typedef {Record<string, Record<string, number>>} Totals By noun and verb: `{replica: {create: 2}}`. */
+/** @typedef {{items: PlanItem[], cautions: string[], notes: string[], totals: Totals}} Plan */
 
-/** @type {Record<string, string>} */
-const TOTALS = { create: "to create", replace: "to replace", remove: "to remove" };
+const COUNTED_EFFECTS = ["create", "replace", "remove"];
 const NAMES_MAX = 10;
 
 /** @returns {Plan} */
-const emptyPlan = () => ({ items: [], cautions: [], notes: [], totals: new Map() });
+const emptyPlan = () => ({ items: [], cautions: [], notes: [], totals: {} });
 
 /**
  * @param {Plan} plan
- * @param {string} label
+ * @param {string} noun
+ * @param {string} verb
  * @param {number} count
  */
-function addTotal(plan, label, count) {
-  plan.totals.set(label, (plan.totals.get(label) ?? 0) + count);
+function addTotal({ totals }, noun, verb, count) {
+  totals[noun] = { ...totals[noun], [verb]: (totals[noun]?.[verb] ?? 0) + count };
 }
 
 /** @param {PlanView[]} views */
@@ -29,7 +30,8 @@ export function objectPlan(views) {
   for (const view of views) {
     if (view.stack) addStack(plan, view, view.stack);
     else addObject(plan, view);
-    plan.notes.push(...view.notes.map((note) => (views.length > 1 ? `For ${view.key}: ${note}` : note)));
+    const notes = [...(view.stack?.notes ?? []), ...view.notes];
+    plan.notes.push(...notes.map((note) => (views.length > 1 ? `For ${view.key}: ${note}` : note)));
   }
   return plan;
 }
@@ -44,8 +46,8 @@ function addObject(plan, view) {
     effects.unshift(...abbreviated(view.actions.map((action) => action.text)));
   }
   plan.items.push({ name: view.key, change: view.change, fields: view.fields, effects });
-  for (const { effect, count, disks } of view.effects) {
-    for (const [name, label] of Object.entries(TOTALS)) addTotal(plan, label, name === effect ? count : 0);
+  for (const { effect, what, count, disks } of view.effects) {
+    for (const verb of COUNTED_EFFECTS) addTotal(plan, nounOf(what), verb, verb === effect ? count : 0);
     if (disks) plan.cautions.push(`This deletes the disks of ${counted(count, "machine")} of ${view.key}`);
   }
 }
@@ -55,9 +57,14 @@ function abbreviated(texts) {
   return texts.length > NAMES_MAX ? [...texts.slice(0, NAMES_MAX), `and ${texts.length - NAMES_MAX} more`] : texts;
 }
 
+/** @param {string} what */
+function nounOf(what) {
+  return what === "container" ? "replica" : what;
+}
+
 /** @param {EffectView} view */
 function describeEffect({ effect, what, count, members }) {
-  const subject = counted(count, what === "container" ? "replica" : what);
+  const subject = counted(count, nounOf(what));
   if (effect === "keep") return `${subject} left unchanged`;
   if (effect === "move") return `${subject} to replace where the node no longer fits`;
   if (effect === "resolve") return `${subject} to replace if the tag points to a new image`;
@@ -80,28 +87,28 @@ function addStack(plan, view, stack) {
   }
   const unchanged = stack.services.length - services.length;
   if (unchanged) plan.notes.push(`${counted(unchanged, "service")} left unchanged`);
-  plan.notes.push(...stack.notes);
-  addTotal(plan, TOTALS.create, stack.totals.created);
-  addTotal(plan, "to restart", stack.totals.restarted);
-  addTotal(plan, TOTALS.remove, stack.totals.removed);
+  addTotal(plan, "service", "create", stack.totals.created);
+  addTotal(plan, "service", "change", stack.totals.configured + stack.totals.adopted);
+  addTotal(plan, "service", "remove", stack.totals.removed);
+  if (view.change !== "removed") addTotal(plan, "replica", "replace", stack.totals.restarts);
 }
 
 /** @param {ServicePlanView} service */
 function serviceEffect({ change, restarts, replicas }) {
-  if (restarts) return `Restarts ${restarts} of ${counted(replicas, "replica")}`;
+  if (restarts) return `${restarts} of ${counted(replicas, "replica")} to replace`;
   if (change === "orphaned") return "Not in the file. It keeps running until it is pruned";
-  if (change === "removed") return `Stops ${counted(replicas, "replica")}`;
-  return change === "configured" || change === "adopted" ? "No restart" : "";
+  if (change === "removed") return `${counted(replicas, "replica")} to remove`;
+  return change === "configured" || change === "adopted" ? "No replica is replaced" : "";
 }
 
 /** @param {NodeChangeView} change */
 export function drainPlan({ node, effects }) {
   const plan = emptyPlan();
   for (const one of effects) {
-    plan.items.push({ name: one.service, change: one.effect, fields: [], effects: [drainEffect(one)] });
+    plan.items.push({ name: one.service, change: one.effect, fields: [], effects: drainEffects(one) });
     if (one.needsForce) plan.cautions.push(`Unsafe for ${one.service}: ${one.detail}`);
     if (one.volumes.length) plan.cautions.push(`Data of ${one.service} stays on the node: ${one.volumes.join(", ")}`);
-    addTotal(plan, `to ${one.effect}`, one.replicas);
+    addTotal(plan, "replica", one.effect, one.replicas);
   }
   if (!effects.length) plan.notes.push(`No replicas run on ${node.name}`);
   plan.notes.push("The node takes no replicas until you activate it");
@@ -109,8 +116,8 @@ export function drainPlan({ node, effects }) {
 }
 
 /** @param {DrainEffectView} effect */
-function drainEffect({ replicas, running, detail, needsForce }) {
-  return `${replicas} of ${counted(running, "replica")}${needsForce ? "" : `: ${detail}`}`;
+function drainEffects({ effect, replicas, running, detail, needsForce }) {
+  return [`${replicas} of ${counted(running, "replica")} to ${effect}`, needsForce ? "" : detail];
 }
 
 /** @param {NodeChangeView} change */

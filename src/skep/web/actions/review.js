@@ -40,7 +40,7 @@ export class Review {
   #schedule;
   #body = h("div", { class: "plan-body", role: "group", "aria-label": "Plan", "aria-live": "polite", tabindex: "0" });
   #alert = h("div", { role: "alert" });
-  #totals = h("div", null);
+  #totals = h("div", { class: "plan-sums" });
   #consent = h("input", { type: "checkbox" });
   #consentText = h("span", null);
   #consentRow = h("label", { class: "plan-option" }, this.#consent, this.#consentText);
@@ -58,7 +58,8 @@ export class Review {
     this.#options = options;
     this.#signal = signal;
     this.#schedule = latestOnly(options.propose, (result) => this.#show(result), signal);
-    const footer = h("div", { class: "plan-footer" }, this.#totals, options.cancel, this.#button);
+    const buttons = h("div", { class: "buttons" }, options.cancel, this.#button);
+    const footer = h("div", { class: "plan-footer" }, this.#totals, buttons);
     const parts = [this.#body, this.#alert, this.#consentRow, this.#nameRow, this.#why, footer];
     this.form = h("form", { class: "plan-form", oninput: () => this.#draw() }, parts);
     this.form.addEventListener("submit", (event) => {
@@ -119,6 +120,7 @@ export class Review {
     patch(this.#alert, alert && caution(alert));
     patch(this.#totals, totalsView(plan));
     this.#body.ariaBusy = `${this.#isPlanning}`;
+    this.#why.hidden = !plan;
     this.#consentRow.hidden = !consent;
     this.#consentText.textContent = consent;
     this.#nameRow.hidden = !nameToType;

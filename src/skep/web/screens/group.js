@@ -60,17 +60,18 @@ export function render(name, signal) {
     refresh: () => description.refresh(store.groups.has(name)),
     content(events) {
       const group = store.groups.get(name);
-      if (!group) return null;
+      if (!group) return description.mayAppear ? "loading" : null;
       const { cluster, role } = group;
-      const view = description.status.value;
       const nodes = store.nodesOf(name);
-      const progress = view?.outdated ? `${counted(view.outdated, "machine")} still outdated` : "";
+      const rows = machineRows(nodes, description.status.value);
+      const outdated = rows.filter(isOutdated).length;
+      const progress = outdated ? `${counted(outdated, "machine")} still outdated` : "";
       return {
         breadcrumbs: [{ label: name }],
         badge: readyCount("group", name),
         facts: [`group of ${role || "machine"}s`, cluster ? `cluster ${cluster}` : "not in a Swarm", quorum(group)],
         status: objectPanel(description, { ...readiness(group, "machine"), cluster, events }),
-        main: table.draw(machineRows(nodes, view)),
+        main: table.draw(rows),
         side: [resourceSection(nodes), revisionList(description, pager, progress)],
       };
     },
@@ -104,9 +105,15 @@ function nameLink({ node, member }) {
 }
 
 /** @param {Row} row */
-function state({ node, member }) {
+function isOutdated({ node, member }) {
+  return node !== undefined && member?.current === false;
+}
+
+/** @param {Row} row */
+function state(row) {
+  const { node, member } = row;
   if (!node) return member?.life;
-  const remarks = [node.leader && "leader", member?.current === false && "outdated"].filter(Boolean).join(", ");
+  const remarks = [node.leader && "leader", isOutdated(row) && "outdated"].filter(Boolean).join(", ");
   return [nodeStatus(node) ? nodeBadge(node) : node.state, remarks && h("span", { class: "dim" }, ` (${remarks})`)];
 }
 

@@ -75,7 +75,9 @@ function followMachine(id, lastSeen) {
  * @param {NodeSummary} node
  */
 function mentions({ key, message }, node) {
-  const names = [node.name, node.machine, node.nodeId].filter((name) => name && message.includes(name));
+  const names = [node.name, node.machine, node.nodeId, `node:${node.nodeId}`].filter(
+    (name) => name && message.includes(name),
+  );
   if (names.length === 0) return false;
   const isRelated =
     key === `group/${node.group}` ||

@@ -29,7 +29,7 @@ export function render(name, signal) {
     refresh: () => description.refresh(store.services.has(name)),
     content(events) {
       const service = store.services.get(name);
-      if (!service) return null;
+      if (!service) return description.mayAppear ? "loading" : null;
       const { stack, cluster, mode } = service;
       const replicas = store.replicasOf(name);
       const ports = [...new Set(description.status.value?.endpoints)].map((address) => ({ address }));

@@ -29,6 +29,7 @@ export class Editor {
 
   constructor() {
     this.input.addEventListener("input", () => this.#numberLines());
+    this.input.addEventListener("keydown", (event) => this.#keepIndentation(event));
     this.input.addEventListener("scroll", () => this.#gutter.scrollTo(0, this.input.scrollTop));
   }
 
@@ -59,6 +60,15 @@ export class Editor {
     this.input.focus();
     this.input.setSelectionRange(start, start + (lines[line - 1]?.length ?? 0));
     this.input.scrollTo(0, (line - 1 - CONTEXT_LINES) * Number.parseFloat(getComputedStyle(this.input).lineHeight));
+  }
+
+  /** @param {KeyboardEvent} event */
+  #keepIndentation(event) {
+    if (event.key !== "Enter" || event.isComposing) return;
+    const before = this.input.value.slice(0, this.input.selectionStart);
+    const indentation = /^ */.exec(before.slice(before.lastIndexOf("\n") + 1))?.[0];
+    // Unlike `setRangeText`, this command can be undone.
+    if (indentation && document.execCommand("insertText", false, `\n${indentation}`)) event.preventDefault();
   }
 
   #numberLines() {

@@ -105,6 +105,7 @@ export class Description {
    */
   perRollout;
   #rollout = "";
+  #wasListed = false;
 
   /**
    * @param {"workload" | "stack" | "group"} kind
@@ -125,9 +126,15 @@ export class Description {
     this.perRollout = [this.history];
   }
 
-  /** @param {boolean} exists */
-  refresh(exists) {
-    if (exists) {
+  /** A new object reaches the overview a moment after it is stored. Until then, only its status tells that it exists. */
+  get mayAppear() {
+    return !this.#wasListed && !this.status.notFound && !this.status.error && store.online;
+  }
+
+  /** @param {boolean} isListed Whether the overview has the object. */
+  refresh(isListed) {
+    this.#wasListed ||= isListed;
+    if (isListed || !this.#wasListed) {
       this.status.refresh();
     } else {
       this.status.clear();

@@ -1,5 +1,6 @@
 // The table of replicas on the screens of a service and a machine.
 
+import { mayChange } from "../../actions/target.js";
 import { h } from "../../core/dom.js";
 import { link, stateSquare } from "../../core/parts.js";
 import { href } from "../../core/router.js";
@@ -20,7 +21,7 @@ export function replicaTable(screen) {
   /** @type {Column<ReplicaSummary>[]} */
   const columns = [
     { title: "Replica", cell: (replica) => nameLink(replica, isMachine ? undefined : { logs: replica.id }) },
-    ...(isMachine ? [] : [{ title: "Machine", class: "name", cell: machineLink }]),
+    { title: "Machine", class: "name", optional: true, cell: (replica) => !isMachine && machineLink(replica) },
     { title: "State", class: "state", cell: state },
     { title: "Since", class: "num", cell: (replica) => replica.sinceSeconds > 0 && since(replica.sinceSeconds) },
     { title: "Restarts", class: "num labelled", cell: restarts },
@@ -76,9 +77,9 @@ function consoleButtons(replica, screen) {
    * @param {string} label
    */
   const button = (tab, label) => {
-    const onclick = () => screen.showConsole({ tab, replica: replica.id });
+    const onclick = () => screen.showConsole({ tab, replica: replica.id, connect: true });
     return h("button", { type: "button", class: "plain", "aria-label": `${label} of ${replica.id}`, onclick }, label);
   };
-  const hasShell = store.session.role === "admin" && MAY_BE_RUNNING.has(replica.state);
+  const hasShell = mayChange() && MAY_BE_RUNNING.has(replica.state);
   return replica.node && [button("logs", "Logs"), hasShell && button("shell", "Shell")];
 }

@@ -1,19 +1,19 @@
 // The CPU and memory of machines. skep keeps no history of them, and cannot measure the use of every machine.
 
 import { h } from "../../core/dom.js";
-import { bytes, counted, sum } from "../../core/format.js";
+import { amount, bytes, counted, sum } from "../../core/format.js";
 import { store } from "../../core/store.js";
 import { section } from "./lists.js";
 
 /** @import { NodeSummary } from "../../core/schema.js" */
 
-/** @typedef {{label: string, field: "cpus" | "memory", format: (amount: number) => string}} ResourceKind */
+/** @typedef {{label: string, field: "cpus" | "memory", format: (value: number) => string}} ResourceKind */
 
 const HIGH_PERCENT = 85;
 
 /** @type {ResourceKind[]} */
 export const RESOURCES = [
-  { label: "CPU", field: "cpus", format: (cores) => counted(Number(cores.toFixed(2)), "core") },
+  { label: "CPU", field: "cpus", format: (cores) => counted(Number(amount(cores)), "core") },
   { label: "Memory", field: "memory", format: bytes },
 ];
 
@@ -57,8 +57,8 @@ function isMeasured(node) {
  */
 function meter({ label, field, format }, part, nodes) {
   const total = sum(nodes, (node) => node[field]);
-  const amount = sum(nodes, (node) => node[`${field}${part}`] ?? 0);
-  const percent = total ? Math.round((100 * amount) / total) : 0;
+  const taken = sum(nodes, (node) => node[`${field}${part}`] ?? 0);
+  const percent = total ? Math.round((100 * taken) / total) : 0;
   return h(
     "p",
     {
@@ -67,7 +67,7 @@ function meter({ label, field, format }, part, nodes) {
       style: `--filled: ${percent}%`,
     },
     h("span", null, `${label} ${part.toLowerCase()} `),
-    h("span", { class: "dim" }, `${amount ? format(amount) : 0} of ${format(total)} `),
+    h("span", { class: "dim" }, `${taken ? format(taken) : 0} of ${format(total)} `),
     h("b", { class: "num" }, `${percent}%`),
   );
 }

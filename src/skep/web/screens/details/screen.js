@@ -9,6 +9,7 @@ import { store } from "../../core/store.js";
 import { EventList } from "./events.js";
 import { removedPanel } from "./status.js";
 
+/** @import { ConsoleTarget } from "../../console/console.js" */
 /** @import { Child } from "../../core/dom.js" */
 /** @import { Event } from "../../core/schema.js" */
 /** @import { Change } from "../../core/store.js" */
@@ -30,8 +31,6 @@ import { removedPanel } from "./status.js";
  * @property {(change: Change) => boolean} isAffected Whether the change calls for `refresh`.
  * @property {() => void} refresh Loads the data that the store lacks.
  */
-
-/** @typedef {{tab?: "logs" | "shell", replica?: string}} ConsoleTarget */
 
 await loadStyles("details");
 
@@ -106,8 +105,8 @@ export class DetailScreen {
   };
 
   /** @param {ConsoleTarget} target */
-  showConsole({ tab, replica }) {
-    if (this.#console && tab) showInConsole(this.#console, { tab, replica });
+  showConsole(target) {
+    if (this.#console && target.tab) showInConsole(this.#console, target);
   }
 
   /** @param {Content} content */

@@ -1,5 +1,7 @@
 // The panel at the top of a screen: problems with their errors and advice, conditions, and the timeline.
 
+import { otherTargetButton, remedyOf } from "../../actions/buttons.js";
+import { mayChange } from "../../actions/target.js";
 import { h, icon } from "../../core/dom.js";
 import { capitalized, counted } from "../../core/format.js";
 import { ATTENTION_LABELS, link } from "../../core/parts.js";
@@ -27,6 +29,7 @@ import { message, timeline } from "./events.js";
 
 /** Further problems are collapsed. */
 const PROBLEMS_SHOWN = 3;
+const SHOWN_BY_PAGE = /^skep (wait|(workload|stack|group) (describe|history|logs)) /;
 
 /** @param {Status} status */
 export function statusPanel(status) {
@@ -36,10 +39,16 @@ export function statusPanel(status) {
     shown.length === 0 && headline(icon(status.isReady ? "ok" : "under-way"), status.summary),
     shown.map((problem) => cause(problem, status)),
     moreProblems(status.problems.slice(PROBLEMS_SHOWN), status),
+    shown.length > 0 && shown.every(isHandled) && note("handled", "skep is handling this. You do not need to act."),
     staleNote(status.cluster),
     status.details,
   ];
   return panel(causes, timeline(status.events, steps.length ? steps : (status.steps ?? [])));
+}
+
+/** @param {ProblemView} problem */
+function isHandled({ attention, advice, error }) {
+  return attention === "under-way" && !advice && !error;
 }
 
 /**
@@ -87,9 +96,10 @@ export function readiness({ ready, desired }, noun, state = "ready") {
  * @param {{error: string, next: string, nextAtSeconds: number}} item
  */
 export function errorAndNextStep({ error, next, nextAtSeconds }) {
+  const isScheduled = nextAtSeconds > 0 && store.online;
   return [
     error && h("code", { key: "error" }, error),
-    next && h("p", { key: "next" }, "Next: ", message(next), " ", nextAtSeconds > 0 && countdown(nextAtSeconds)),
+    next && h("p", { key: "next" }, "Next: ", message(next), " ", isScheduled && countdown(nextAtSeconds)),
   ];
 }
 
@@ -155,7 +165,7 @@ function causeText(problem, subject) {
  * @param {Status} status
  */
 function cause(problem, status) {
-  const { attention, sinceSeconds, error, advice, command } = problem;
+  const { attention, sinceSeconds, error, advice } = problem;
   const age = h("small", null, ATTENTION_LABELS[attention], sinceSeconds > 0 && [" · ", since(sinceSeconds)]);
   const affected = problem.kind !== "workload" && isOwn(problem, status) ? problem.services : [];
   const links = affected.map((service, index) => [index > 0 && ", ", link("workload", service)]);
@@ -165,9 +175,23 @@ function cause(problem, status) {
     headline(icon(attention), [causeText(problem, status), " ", age]),
     error && h("code", { key: "error", class: "cause-error" }, error),
     advice && note("advice", message(capitalized(advice))),
-    command && note("command", h("code", { class: "cause-command" }, command)),
     links.length > 0 && note("services", "Affects ", links),
+    remedy(problem, status),
   );
+}
+
+/**
+ * The button or command that most probably helps, unless the screen already has that button or that information.
+ * @param {ProblemView} problem
+ * @param {Status} status
+ */
+function remedy(problem, { kind, id }) {
+  if (!problem.command || SHOWN_BY_PAGE.test(problem.command)) return null;
+  const hasButton = remedyOf(problem) && mayChange();
+  const content = hasButton
+    ? otherTargetButton(problem, { kind, name: id })
+    : h("code", { class: "cause-command" }, problem.command);
+  return content && note("remedy", content);
 }
 
 /**
@@ -225,13 +249,8 @@ function conditions(list) {
       { key: condition.type },
       h("th", { scope: "row" }, condition.type),
       h("td", { class: "dim" }, condition.status ? "True" : "False"),
-      h(
-        "td",
-        { class: "condition-text" },
-        h("span", { class: "dim" }, condition.reason),
-        " ",
-        message(condition.message),
-      ),
+      h("td", { class: "dim condition-reason" }, condition.reason),
+      h("td", { class: "condition-text" }, message(condition.message)),
       h("td", { class: "dim num" }, condition.sinceSeconds > 0 && since(condition.sinceSeconds)),
     ),
   );
