@@ -2,7 +2,9 @@
 
 import { h, loadStyles } from "../core/dom.js";
 import { currentPath } from "../core/router.js";
+import { store } from "../core/store.js";
 import { LogsTab } from "./logs/tab.js";
+import { TerminalTab } from "./terminal/tab.js";
 
 /** @import { Subject } from './replica-choice.js' */
 /** @typedef {"logs" | "shell"} TabName */
@@ -36,7 +38,7 @@ export function showInConsole(element, target) {
 }
 
 class ConsolePanel {
-  /** @type {Map<TabName, {button: HTMLElement, content: LogsTab}>} */
+  /** @type {Map<TabName, {button: HTMLElement, content: LogsTab | TerminalTab}>} */
   #tabs = new Map();
   /** @type {TabName} */
   #current = "logs";
@@ -47,6 +49,7 @@ class ConsolePanel {
   constructor(subject, signal) {
     const onChoice = () => this.#updateAddress();
     this.#add("logs", new LogsTab(subject, onChoice, signal));
+    if (store.session.role === "admin") this.#add("shell", new TerminalTab(subject, onChoice, signal));
   }
 
   /** A viewer who asks for a shell gets the logs. @param {ConsoleTarget} target */
@@ -67,7 +70,7 @@ class ConsolePanel {
     this.#tabs.get(this.#current)?.content.focus();
   }
 
-  /** @param {TabName} name @param {LogsTab} content */
+  /** @param {TabName} name @param {LogsTab | TerminalTab} content */
   #add(name, content) {
     const id = `console-${name}`;
     const props = { type: "button", role: "tab", id: `${id}-tab`, "aria-controls": id };

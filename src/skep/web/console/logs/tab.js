@@ -48,6 +48,7 @@ export class LogsTab {
       this.#select();
     };
     this.#choice = new ReplicaChoice(subject, "logs", onChange, signal);
+    /** @type {HTMLInputElement} */
     const filter = h("input", {
       type: "search",
       "aria-label": "Filter the log",
