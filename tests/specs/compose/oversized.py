@@ -10,6 +10,9 @@ def _repeat(template: str, times: int) -> str:
 OVERSIZED: dict[str, tuple[str, dict[str, str], str]] = {
     "1 MB": (WEB + "# padding\n" * 100_000, {}, "characters of YAML"),
     "dense values": ("x-a: [" + "a," * 200_000 + "]", {}, "YAML keys and values"),
+    "dense tags": ("x-a: [" + "!!str &a a," * 40_000 + "]", {}, "YAML keys and values"),
+    "dense words": (f"x-a: {'a ' * 100_000}\nx-b: '{'a ' * 100_000}'\nx-c:\n" + "- a\n" * 16_000, {}, "YAML keys and"),
+    "dense lines": ("x-a:\n" + " a\n" * 150_000, {}, "lines of YAML"),
     "100 levels": ("".join(" " * level + "a:\n" for level in range(100)), {}, "32 levels"),
     "100,000 brackets": ("[" * 100_000, {}, "32 levels"),
     "10,000 aliases": (f"x-a: &a {'a' * 1000}\n{WEB}    command: [{'*a,' * 10_000}]", {}, "characters after"),

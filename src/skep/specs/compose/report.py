@@ -23,6 +23,7 @@ class Limit(NamedTuple):
 FILES = Limit(1000, "files")
 SERVICES = Limit(1000, "services")
 YAML_CHARACTERS = Limit(512 * 1024, "characters of YAML")
+YAML_LINES = Limit(20_000, "lines of YAML")
 WRITTEN_VALUES = Limit(15_000, "YAML keys and values")
 VALUES = Limit(50_000, "values after expanding aliases, extends, variables and port ranges")
 CHARACTERS = Limit(2 * 1024 * 1024, "characters after expanding aliases, extends and variables")

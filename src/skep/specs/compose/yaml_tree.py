@@ -13,7 +13,7 @@ from ruamel.yaml.reader import Reader, ReaderError
 from ruamel.yaml.scanner import Scanner, ScannerError
 from ruamel.yaml.tokens import ScalarToken
 
-from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, Place, Report
+from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, YAML_LINES, Place, Report
 
 DEPTH_MAX = 32
 """The deepest key of the Compose format is at level 9."""
@@ -25,8 +25,15 @@ _STANDARD_TAG = "tag:yaml.org,2002:"
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
 _INDENT_OR_TAB = re.compile(r"^([ \t]++)(?![#\n\0])|\t", re.MULTILINE)
 _NO_BREAK_SPACE = re.compile(r"(?:^ *+-?|:)\xa0", re.MULTILINE)
-_KEY_WORD = re.compile(r"[\w./-]++(?=:[ \n])", re.ASCII)
-_FLOW_WORD = re.compile(r"[\w./-]++(?=:[ \n]|[,\]}])", re.ASCII)
+_BREAKS = "\r\n\x85\u2028\u2029"
+_WORDS = (rf"(?:[^\0 \t{_BREAKS}:{ends}]++|:(?![\0 \t{_BREAKS}]))++" for ends in ("", r",\[\]{}"))
+_BLOCK_PLAIN, _FLOW_PLAIN = (re.compile(rf"{word}(?:[ \t]++(?!#){word})*+") for word in _WORDS)
+"""One line of an unquoted scalar, without its comment and trailing spaces."""
+_QUOTED_RUNS = {
+    False: re.compile(rf"(?:[ \t]*+[^\0 \t{_BREAKS}']++)*+"),
+    True: re.compile(rf'(?:[ \t]*+[^\0 \t{_BREAKS}"\\]++)*+'),
+}
+"""Literal text on one line, in single quotes (False) and in double quotes (True)."""
 _INVALID_ESCAPE = re.compile("[\0\ud800-\udfff]")
 
 
@@ -51,6 +58,7 @@ class Node:
 def parse(text: str, file: str, report: Report) -> Node | None:
     """The first document of a file, or None after reporting a syntax error."""
     report.count(YAML_CHARACTERS, len(text), Place(file))
+    report.count(YAML_LINES, sum(map(text.count, _BREAKS)), Place(file))
     yaml = _Yaml(typ="safe", pure=True)
     yaml.Reader, yaml.Scanner, yaml.Parser = _TabReader, _Scanner, _Parser
     try:
@@ -92,6 +100,15 @@ class _TabReader(Reader):
             self._view = _INDENT_OR_TAB.sub(lambda match: match[1] or " ", self.buffer)
         return self._view[self.pointer + index]
 
+    def take(self, pattern: re.Pattern[str]) -> str:
+        """Consume the text that a pattern matches here. It must not match a line break."""
+        match = pattern.match(self.buffer, self.pointer)
+        text = match[0] if match else ""
+        self.pointer += len(text)
+        self.index += len(text)
+        self.column += len(text)
+        return text
+
 
 class _Parser(Parser):
     @cached_property
@@ -115,15 +132,22 @@ class _Scanner(Scanner):
             self.fetch_more_tokens()
         return bool(self.tokens) and isinstance(self.tokens[0], choices or object)
 
+    # ruamel makes several calls for each character and word. These methods take a line at a time.
+
     def scan_plain(self) -> Any:
-        # Most scalars are one word before a delimiter, and need no loop over their characters.
-        reader = self.reader
-        word = (_FLOW_WORD if self.flow_context else _KEY_WORD).match(reader.buffer, reader.pointer)
-        if not word:
-            return super().scan_plain()
-        start = reader.get_mark()
-        reader.forward(len(word[0]))
-        return ScalarToken(word[0], True, start, reader.get_mark())
+        reader, indent = self.reader, self.indent + 1
+        pattern = _FLOW_PLAIN if self.flow_context else _BLOCK_PLAIN
+        start, parts, folded = reader.get_mark(), [], []
+        while line := reader.take(pattern):
+            self.allow_simple_key = False
+            parts += [*folded, line]
+            folded = reader.peek() not in ":,]}" and self.scan_plain_spaces(indent, start)
+            if not folded or reader.peek() == "#" or (reader.column < indent and not self.flow_context):
+                break
+        return ScalarToken("".join(parts), True, start, start)
+
+    def scan_flow_scalar_non_spaces(self, double: Any, start_mark: Any) -> Any:
+        return [self.reader.take(_QUOTED_RUNS[double]), *super().scan_flow_scalar_non_spaces(double, start_mark)]
 
     def need_more_tokens(self) -> bool:
         # Only a pending key needs the full check, which takes a third of the parser's time.
@@ -182,6 +206,8 @@ class _TreeBuilder:
         if depth > DEPTH_MAX:
             self._report.abort(place, _TOO_DEEP)
         tag = str(event.tag or "")
+        if tag or event.anchor:
+            self._report.count(WRITTEN_VALUES, bool(tag) + bool(event.anchor), place)
         if tag and tag not in (RESET, OVERRIDE) and not tag.startswith(_STANDARD_TAG):
             self._report.warn(place, "an unknown YAML tag is ignored; put a value that starts with ! in quotes")
         if tag == f"{_STANDARD_TAG}binary":
