@@ -19,6 +19,7 @@ export class Keyboard {
   #emulator;
   #send;
   #wheelPixels = 0;
+  /** @type {HTMLButtonElement} */
   #ctrl = h(
     "button",
     { type: "button", "aria-pressed": false, onclick: () => this.#holdCtrl(!this.#holdsCtrl) },
