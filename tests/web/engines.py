@@ -1,16 +1,20 @@
-"""Simulated engines whose containers have logs and shells."""
+"""Simulated engines whose nodes have CPU and memory, and whose containers have logs and shells."""
 
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
+from dataclasses import replace
 
 from skep.controller.node_engines import Replica
+from skep.model.engine import Compute, Node
 from skep.model.exec import ExecRequest
 from skep.model.logs import SECOND_NS, LogLine, LogOptions
+from tests.fakes.engine_calls import Filters
 from tests.fakes.logs import EPOCH_NS, LogCluster, LoggingContainer
 from tests.fakes.process import EchoProcess
 from tests.sim.container_hosts import AloneEngine
 from tests.sim.world import World
 
 FIRST_LINE = "listening on :8080"
+NODE_CAPACITY, CONTAINER_USE = Compute(2 * 10**9, 2 << 30), Compute(2 * 10**8, 200 << 20)
 
 
 class ConsoleEngines:
@@ -40,6 +44,12 @@ class ConsoleEngine(AloneEngine):
         super().__init__(engines.world, endpoint)
         self._engines = engines
 
+    async def nodes(self, filters: Filters | None = None) -> Sequence[Node]:
+        return [replace(node, capacity=NODE_CAPACITY) for node in await super().nodes(filters)]
+
+    async def container_use(self, container: str) -> Compute:
+        return CONTAINER_USE
+
     def logs(self, id: str, options: LogOptions, *, task: bool = False) -> AsyncGenerator[list[LogLine]]:
         self._engines.log_of(id)
         return self._engines.logs.logs(id, options)
@@ -47,3 +57,17 @@ class ConsoleEngine(AloneEngine):
     def exec(self, container: str, request: ExecRequest) -> EchoProcess:
         self._engines.processes.append(self._engines.make_process(request))
         return self._engines.processes[-1]
+
+
+class RecordingProcess(EchoProcess):
+    """Collects its input instead of echoing it. The test supplies the output."""
+
+    def __init__(self, request: ExecRequest) -> None:
+        super().__init__(request)
+        self.input = b""
+
+    async def write(self, data: bytes) -> None:
+        self.input += data
+
+    async def print(self, text: str) -> None:
+        await super().write(text.encode())

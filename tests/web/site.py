@@ -22,8 +22,9 @@ from skep.api.access import Role
 from skep.api.routes import create_api
 from skep.api.web_server import WebServer
 from skep.controller.control_plane import ControlPlane
-from skep.model.overview import Overview
-from skep.model.spec import StackSpec
+from skep.model.overview import NodeSummary, Overview
+from skep.model.spec import Key, Kind, StackSpec
+from skep.model.views import KeyView, RevisionView
 from tests.api.whole import WholeFront
 from tests.fakes.kernel import Timings
 from tests.sim import stack_files
@@ -73,6 +74,11 @@ class FastForwardLoop(asyncio.SelectorEventLoop):
             self._skipper.is_skipping = False
 
 
+def _key(text: str) -> Key:
+    kind, _, name = text.partition("/")
+    return Key(Kind(kind), name)
+
+
 class _Front(WholeFront):
     def __init__(self, life: Life) -> None:
         self._life = life
@@ -113,6 +119,18 @@ class Site:
     def overview(self) -> Overview:
         return self.call(self.core.overview)
 
+    def view(self, key: str) -> KeyView:
+        """The status of an object such as `workload/web`."""
+        return self.call(self.core.view, _key(key))
+
+    def history(self, key: str) -> tuple[RevisionView, ...]:
+        return self.call(self.core.history, _key(key))
+
+    def node_of(self, replica: str) -> NodeSummary:
+        overview = self.overview()
+        [place] = [one.node for one in overview.replicas if one.id == replica]
+        return next(node for node in overview.nodes if node.id == place)
+
     def apply(self, *documents: object) -> None:
         self.call(self.sim.apply, *documents)
 
@@ -145,6 +163,12 @@ class Site:
 
     def kill_replica(self, service: str) -> None:
         assert self.call(self.world.kill_task, service)
+
+    def fail_release(self) -> None:
+        """Apply a third release of `web`, whose containers exit, and wait until skep gives it up."""
+        self.call(self.world.mark_bad, "web:1")
+        self.apply(WEB | {"Image": "web:1"})
+        self.skip(90)
 
     def lose_worker(self) -> str:
         """Destroy a worker, and return its name."""

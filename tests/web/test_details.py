@@ -1,0 +1,113 @@
+"""The screens of a service, a stack, a group and a machine in a real browser."""
+
+import re
+
+import pytest
+from playwright.sync_api import Locator, Page, expect
+
+from tests.sim import stack_files
+from tests.sim.controller import workload
+from tests.web.browser import ConsoleErrors
+from tests.web.looks import assert_usable_in_all_looks
+from tests.web.site import UNPLACEABLE, WEB, Site
+
+
+def region(page: Page, name: str) -> Locator:
+    return page.get_by_role("region", name=name, exact=True)
+
+
+def row(page: Page, name: str) -> Locator:
+    return page.locator(".detail-table tr").filter(has=page.get_by_role("link", name=name, exact=True))
+
+
+def test_a_service_shows_its_failed_release_and_keeps_the_focus(page: Page, site: Site) -> None:
+    site.open(page, "#/service/web")
+    expect(region(page, "Status")).to_contain_text("All 3 replicas are ready")
+    expect(row(page, "web.2")).to_contain_text(site.node_of("web.2").name)
+    logs = page.get_by_role("button", name="Logs of web.2")
+    logs.focus()
+
+    site.fail_release()
+    expect(region(page, "Status")).to_contain_text("The release of generation 3 failed Needs you")
+    expect(page.locator(".cause-error")).to_contain_text("non-zero exit")
+    expect(page.get_by_role("table", name="Conditions")).to_contain_text("ProgressingFalseRevisionFailed")
+    expect(region(page, "Releases").get_by_role("listitem")).to_contain_text(
+        ["3failedImage web:2 → web:1", "2succeededRoll back to 2…", "1succeededCreated with web:1"]
+    )
+    expect(region(page, "Events")).to_contain_text("generation 3 by sim")
+    expect(row(page, "web.2")).to_contain_text("earlier release")
+    expect(logs).to_be_focused()
+    assert_usable_in_all_looks(page)
+
+    site.apply(UNPLACEABLE)
+    page.evaluate("location.hash = '#/service/search'")
+    expect(row(page, "search.1")).to_contain_text("no suitable node")
+    expect(row(page, "search.1")).to_contain_text("Next: the Swarm places search.1 when a node fits")
+
+
+def test_a_stack_leads_to_its_failing_service_and_escape_returns(page: Page, site: Site) -> None:
+    site.deploy(stack_files.shop(stack_files.service("api", "absent:1", replicas=2), stack_files.service("db")))
+    site.skip(90)
+    site.open(page, "#/stack/shop")
+    expect(row(page, "api")).to_contain_text("No such image: absent:1")
+    expect(region(page, "Deploys")).to_contain_text("2failedapi.Image web:1 → absent:1")
+    assert_usable_in_all_looks(page)
+
+    page.keyboard.press("j")
+    page.keyboard.press("Enter")
+    expect(page.locator("h1")).to_contain_text("shop_api")
+    expect(region(page, "Status").get_by_role("button", name="Roll back shop…")).to_be_visible()
+    page.keyboard.press("Escape")
+    expect(region(page, "Services").get_by_role("link", name="api", exact=True)).to_be_focused()
+
+
+def test_a_lost_machine_shows_its_replacement_in_its_group(page: Page, site: Site) -> None:
+    name = site.call(site.world.group, "workers")[0].id
+    site.open(page, "#/group/workers")
+    row(page, name).get_by_role("link").click()
+    expect(region(page, "Status")).to_contain_text("The machine is ready")
+    expect(region(page, "Resources")).to_contain_text(re.compile(r"Memory reserved .* of 2 GiB.*Memory used"))
+    with site.repairs_held():
+        assert site.lose_worker() == name
+        expect(page.locator("h1")).to_have_text(f"{name} lost")
+        expect(page.locator(".timeline .future").last).to_contain_text("skep creates a new machine")
+        assert_usable_in_all_looks(page)
+        page.keyboard.press("Escape")
+        expect(row(page, name)).to_contain_text("Machine lost")
+        expect(page.locator("h1")).to_have_text("workers 1/2")
+        expect(region(page, "Revisions")).not_to_contain_text("outdated")
+        assert_usable_in_all_looks(page)
+    site.settle()
+    expect(page.locator("h1")).to_have_text("workers 2/2")
+    expect(row(page, name)).to_have_count(0)
+
+
+def test_a_screen_follows_an_object_that_appears_and_disappears(
+    page: Page, site: Site, console_errors: ConsoleErrors
+) -> None:
+    console_errors.allow("status of 404")
+    site.open(page, "#/service/api")
+    expect(page.locator("h1")).to_have_text("No service named api")
+    site.apply(workload("api", 1))
+    expect(page.locator("h1")).to_have_text("api 1/1")
+    site.call(site.sim.delete, workload("api", 1))
+    expect(region(page, "Status")).to_contain_text("This service no longer exists")
+    expect(page.locator(".screen-header").get_by_role("button")).to_have_count(0)
+    expect(region(page, "Events")).to_contain_text("Created")
+
+
+@pytest.mark.slow
+def test_a_service_with_thousands_of_replicas_has_pages_and_a_filter(page: Page, site: Site) -> None:
+    site.apply(WEB | {"Count": 2000})
+    site.settle()
+    site.open(page, "#/service/web")
+    replicas = region(page, "Replicas")
+    expect(replicas).to_contain_text("1–20 of 2000")
+    replicas.get_by_role("button", name="Next page").click()
+    expect(replicas.get_by_role("rowheader").first).to_have_text("web.21")
+    replicas.get_by_label("Filter replicas").fill("web.1999")
+    expect(replicas.get_by_role("rowheader")).to_have_text(["web.1999"])
+    site.apply(WEB | {"Count": 2001})
+    expect(page.locator("h1")).to_have_text("web 2001/2001")
+    expect(replicas.get_by_label("Filter replicas")).to_be_focused()
+    expect(replicas.get_by_role("rowheader")).to_have_text(["web.1999"])
