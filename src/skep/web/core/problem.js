@@ -17,6 +17,7 @@ const NAMES_SHOWN = 4;
 export function problemRow(problem, button) {
   if (problem.resolvedSeconds) return resolvedRow(problem, problem.resolvedSeconds);
   const steps = nextSteps(problem);
+  const isAdvised = !steps.length || (problem.attention === "needs-you" && !problem.nextAtSeconds);
   return h(
     "li",
     { class: "problem", key: problem.id },
@@ -24,7 +25,7 @@ export function problemRow(problem, button) {
     subject(problem),
     cause(problem),
     h("div", { class: "problem-age dim" }, problem.sinceSeconds > 0 && ["for ", since(problem.sinceSeconds)]),
-    h("div", { class: "problem-next" }, steps.length ? steps : advice(problem, Boolean(button))),
+    h("div", { class: "problem-next" }, isAdvised && advice(problem, Boolean(button)), steps),
     h("div", { class: "problem-actions" }, logsLink(problem), button),
   );
 }
@@ -66,13 +67,18 @@ function subject({ kind, subject: id, name }) {
 function cause(problem) {
   const services = problem.services.filter((id) => problem.kind !== "workload" || id !== problem.subject);
   const nodes = problem.nodes.filter((id) => id !== problem.subject && store.nodes.has(id));
+  const places = nameList(" · on ", nodes, (id) => link("node", id));
+  const affected = nameList("Affects ", services, (id) => [
+    link("workload", id),
+    " ",
+    readyCount("workload", id)?.textContent,
+  ]);
   return h(
     "div",
     { class: "problem-cause" },
-    h("p", null, capitalized(localTimes(problem.cause))),
+    h("p", null, capitalized(localTimes(problem.cause)), places),
     problem.error && h("code", null, problem.error),
-    nameList("On ", nodes, (id) => link("node", id)),
-    nameList("Affects ", services, (id) => [link("workload", id), " ", readyCount("workload", id)?.textContent]),
+    affected && h("p", null, affected),
   );
 }
 
@@ -80,7 +86,7 @@ function cause(problem) {
 function nameList(label, ids, draw) {
   const names = ids.slice(0, NAMES_SHOWN).map((id, index) => [index > 0 && ", ", draw(id)]);
   const more = ids.length - names.length;
-  return ids.length > 0 && h("p", { class: "dim" }, label, names, more > 0 && ` and ${more} more`);
+  return ids.length > 0 && h("span", { class: "dim" }, label, names, more > 0 && ` and ${more} more`);
 }
 
 /** @param {ProblemView} problem @param {boolean} hasButton */
@@ -94,7 +100,9 @@ function advice(problem, hasButton) {
 /** @param {ProblemView} problem */
 function logsLink({ kind, subject: id, attention }) {
   if (kind !== "workload" || attention !== "needs-you") return null;
-  const failed = store.replicasByService.get(id).find(({ state }) => state === "dead" || state === "unhealthy");
+  const placed = store.replicasByService.get(id).filter(({ node }) => node);
+  if (!placed.length) return null;
+  const failed = placed.find(({ state }) => state === "dead" || state === "unhealthy");
   const address = href(kind, id, { logs: failed?.id ?? "" });
   return h("a", { class: "problem-logs", href: address, "aria-label": `Logs of ${id}` }, "Logs");
 }

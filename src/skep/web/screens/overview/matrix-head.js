@@ -40,8 +40,13 @@ function groupTitles(nodes) {
   return [...runs].map(([key, [{ cluster, group, role }, ...others]]) => {
     const plainTitle = [(store.clusters.size > 1 || !role) && cluster, role && `${role}s`].filter(Boolean).join(" ");
     const title = group
-      ? h("a", { href: href("group", group) }, h("span", { class: "long" }, `${group} `), readyCount("group", group))
-      : h("span", { class: "long" }, plainTitle || "nodes");
+      ? h(
+          "a",
+          { href: href("group", group) },
+          h("span", { class: "wide-label" }, `${group} `),
+          readyCount("group", group),
+        )
+      : plainTitle || "nodes";
     return h("th", { key, scope: "colgroup", colspan: others.length + 1 }, title);
   });
 }

@@ -2,7 +2,7 @@
 
 import { h, keep, patch } from "../../core/dom.js";
 import { imageTag } from "../../core/format.js";
-import { describeReplicas, link, nameInStack, readyCount } from "../../core/parts.js";
+import { link, nameInStack, readyCount } from "../../core/parts.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
 import { Excerpt } from "./list-controls.js";
@@ -137,8 +137,6 @@ export class Matrix {
 
   /** @param {ReplicaSummary[] | undefined} replicas */
   #cell(replicas) {
-    if (!replicas) return null;
-    const content = squares(replicas, SQUARES_IN_CELL, (replica) => this.#search.hasReplica(replica));
-    return h("div", { class: "squares", role: "img", "aria-label": describeReplicas(replicas) }, content);
+    return replicas && squares(replicas, SQUARES_IN_CELL, (replica) => this.#search.hasReplica(replica));
   }
 }

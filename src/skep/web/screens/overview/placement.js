@@ -2,7 +2,7 @@
 
 import { h } from "../../core/dom.js";
 import { sortedBy } from "../../core/format.js";
-import { replicaSquare, stateSquare } from "../../core/parts.js";
+import { describeReplicas, replicaSquare, stateSquare } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 
 /** @import { NodeSummary, ReplicaSummary, ServiceSummary } from '../../core/schema.js' */
@@ -35,15 +35,16 @@ export function isNotable(service) {
  * @param {(replica: ReplicaSummary) => boolean} isLit The others are faded.
  */
 export function squares(replicas, limit, isLit) {
-  if (replicas.length > limit) {
-    return [...Map.groupBy(replicas, (replica) => replica.state)].map(([state, some]) => {
-      const props = { key: state, class: some.some(isLit) ? "tally" : "tally faded" };
-      return h("span", props, stateSquare(state), some.length);
-    });
-  }
-  return replicas.map((replica) => {
-    const square = replicaSquare(replica);
-    if (!isLit(replica)) square.classList.add("faded");
-    return square;
-  });
+  /** @param {HTMLElement} element @param {ReplicaSummary[]} shown */
+  const faded = (element, shown) => {
+    if (!shown.some(isLit)) element.classList.add("faded");
+    return element;
+  };
+  const content =
+    replicas.length > limit
+      ? [...Map.groupBy(replicas, (replica) => replica.state)].map(([state, some]) =>
+          faded(h("span", { key: state, class: "tally" }, stateSquare(state), some.length), some),
+        )
+      : replicas.map((replica) => faded(replicaSquare(replica), [replica]));
+  return h("div", { class: "squares", role: "img", "aria-label": describeReplicas(replicas) }, content);
 }

@@ -1,7 +1,7 @@
 // A tile for each node, the notable ones first. Only tiles near the viewport have their replicas drawn.
 
 import { h, keep, patch } from "../../core/dom.js";
-import { describeReplicas, nodeBadge, nodeStatus } from "../../core/parts.js";
+import { nodeBadge, nodeStatus } from "../../core/parts.js";
 import { RESOURCES, shareOf } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
@@ -96,9 +96,8 @@ export class Tiles {
     const { node, element } = tile;
     const replicas = store.replicasOn(node.id);
     const isLit = this.#isPointedAt ?? ((replica) => this.#search.hasReplica(replica));
-    const props = { class: "squares", role: "img", "aria-label": describeReplicas(replicas) };
     const status = nodeStatus(node) ? nodeBadge(node) : bars(node);
-    patch(element, nameLink(node), status, h("div", props, squares(replicas, SQUARES_IN_TILE, isLit)));
+    patch(element, nameLink(node), status, squares(replicas, SQUARES_IN_TILE, isLit));
   }
 
   #arrange() {

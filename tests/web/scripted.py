@@ -1,0 +1,77 @@
+"""The real web server with an overview that the caller scripts, for states and sizes that no simulation reaches."""
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from skep.controller.overview.feed import LISTS
+from skep.model.overview import Overview
+from tests.api.front_double import FrontDouble
+from tests.api.web_running import WebRunning, web_running
+from tests.cli.top.overviews import EVENTS, NOW_S
+
+
+class _Front(FrontDouble):
+    """Its clock starts at the time of the sample overviews."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.log, self._offset_s = list(EVENTS), NOW_S - time.monotonic()
+
+    async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
+        return replace(await super().overview(since, wait_s), at_s=time.monotonic() + self._offset_s)
+
+
+class ScriptedSite:
+    def __init__(self, server: WebRunning, front: FrontDouble) -> None:
+        self._server, self._feed = server, front.feed
+
+    def link(self, role: str = "admin") -> str:
+        return f"http://127.0.0.1:{self._server.port}/#key={self._server.key(role)}"
+
+    def show(self, overview: Overview) -> None:
+        """Replace everything. Watchers receive the difference."""
+        current = self._feed.since("", 0)
+        self._publish({name: (getattr(current, name), getattr(overview, name)) for name in LISTS})
+
+    def update(self, **lists: Any) -> None:
+        """Add or replace items."""
+        self._publish({name: ((), items) for name, items in lists.items()})
+
+    def _publish(self, changes: dict[str, tuple[Any, Any]]) -> None:
+        async def publish() -> None:
+            for name, (old, new) in changes.items():
+                self._feed.stage(name, old, new)
+            self._feed.publish()
+
+        self._server.run(publish())
+
+
+@contextmanager
+def scripted_site(state_dir: Path, overview: Overview) -> Iterator[ScriptedSite]:
+    front = _Front()
+    with web_running(front, state_dir) as server:
+        site = ScriptedSite(server, front)
+        site.show(overview)
+        yield site
+
+
+def in_stacks(overview: Overview, size: int) -> Overview:
+    """Put the services `worker-N` into stacks of `size` services."""
+    names = {}
+    for number, service in enumerate(one for one in overview.services if one.id.startswith("worker-")):
+        names[service.id] = f"app{number // size + 1}_{service.id}"
+    services = (
+        replace(one, id=names[one.id], stack=names[one.id].partition("_")[0]) if one.id in names else one
+        for one in overview.services
+    )
+    replicas = (
+        replace(one, service=names[one.service], id=one.id.replace(one.service, names[one.service]))
+        if one.service in names
+        else one
+        for one in overview.replicas
+    )
+    return replace(overview, services=tuple(services), replicas=tuple(replicas))

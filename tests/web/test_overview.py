@@ -1,0 +1,207 @@
+"""The first screen in a real browser."""
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from playwright.sync_api import Browser, Locator, Page, expect
+
+from skep.model.overview import Attention, NodeState, Overview, ReplicaState
+from skep.model.spec import Key, Kind
+from tests.cli.top.overviews import EMPTY, PROBLEMS, healthy, troubled
+from tests.web.browser import DESKTOP, PHONE, ConsoleErrors, assert_accessible, checked_page, visit
+from tests.web.scripted import ScriptedSite, in_stacks, scripted_site
+from tests.web.site import UNPLACEABLE, Site
+
+Open = Callable[..., tuple[Page, ScriptedSite]]
+
+SMALL = in_stacks(troubled(workers=5, more_services=4, replicas_each=3), 2)
+LARGE = in_stacks(troubled(workers=397, more_services=50, replicas_each=25), 10)
+
+
+@pytest.fixture
+def open_overview(browser: Browser, tmp_path: Path) -> Iterator[Open]:
+    with ExitStack() as stack:
+
+        def open_(overview: Overview, role: str = "admin") -> tuple[Page, ScriptedSite]:
+            site = stack.enter_context(scripted_site(tmp_path, overview))
+            page = stack.enter_context(checked_page(browser))
+            page.clock.install()
+            visit(page, site.link(role))
+            return page, site
+
+        yield open_
+
+
+def row(page: Page, service: str) -> Locator:
+    return page.locator(f".matrix tr[data-href='#/service/{service}']")
+
+
+def cell(page: Page, service: str, node: str) -> Locator:
+    titles = page.locator(".node-names th").all_text_contents()
+    return row(page, service).locator("> *").nth(next(n for n, title in enumerate(titles) if title.startswith(node)))
+
+
+def changed(items: tuple, id: str, **fields: object) -> list:
+    return [replace(one, **fields) for one in items if one.id == id]
+
+
+def assert_fits_and_is_accessible(page: Page) -> None:
+    for viewport, scheme in ((DESKTOP, "light"), (PHONE, "dark")):
+        page.set_viewport_size(viewport)
+        page.emulate_media(color_scheme=scheme)
+        if viewport is PHONE:
+            expect(page.locator(".matrix:not(.tight)")).to_have_count(0)
+        assert page.evaluate("document.documentElement.scrollWidth") == viewport["width"]
+        assert_accessible(page)
+
+
+def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) -> None:
+    page, _ = open_overview(SMALL)
+    expect(page.locator("h1")).to_have_text("3 of 10 services are not at their count")
+    expect(page).to_have_title("(1) prod · skep")
+    expect(page.locator(".totals dd")).to_have_text(["34/37", "7/8", "3/3, 1 may fail"])
+    expect(page.locator(".problems h2")).to_have_text(["Needs you", "Under way", "On purpose"])
+    stuck, lost, drained = page.locator(".problem").all()
+    for text in ("cannot pull its image", "manifest unknown", "for 1", "Pull again", "Then roll back in 1"):
+        expect(stuck).to_contain_text(text)
+    expect(lost).to_contain_text("Affects api 5/6, files 1/2")
+    expect(drained.get_by_role("button")).to_have_text("Activate…")
+
+    expect(row(page, "checkout")).to_contain_text("2.7.4 → 2.8.0")
+    expect(cell(page, "checkout", "wkr-2").get_by_role("img")).to_have_accessible_name("1 missing")
+    expect(cell(page, "files", "No node").get_by_role("img")).to_have_accessible_name("1 waiting")
+    expect(page.locator(".node-status")).to_have_text(["", "leader", "", "", "", "drained", "", "lost"])
+    expect(page.locator(".node-load [data-key='wkr-4'] .long")).to_have_text(["2/4", "12/16 GiB", "70%", "94%"])
+    expect(page.locator(".recent-events li").first).to_contain_text("wkr-5 is lost")
+    cell(page, "checkout", "wkr-2").locator(".replica").hover()
+    expect(page.locator("#tooltip")).to_contain_text("checkout.5 missing on wkr-2")
+    assert_fits_and_is_accessible(page)
+
+
+def test_a_change_touches_only_its_elements_and_keeps_the_focus(open_overview: Open) -> None:
+    page, site = open_overview(SMALL)
+    row(page, "web").get_by_role("link").focus()
+    expect(page.locator(".recent-events li")).to_have_count(3)
+    page.evaluate("""() => {
+        window.touched = new Set();
+        new MutationObserver((records) => records.forEach(({target}) =>
+            touched.add((target.closest ? target : target.parentElement).closest("tr")?.dataset.href)
+        )).observe(document.querySelector(".matrix"), {subtree: true, childList: true, attributes: true})}""")
+    site.update(replicas=changed(SMALL.replicas, "web.1", state=ReplicaState.DEAD, node="wkr-3"))
+    expect(cell(page, "web", "wkr-3").get_by_role("img")).to_have_accessible_name("1 dead")
+    expect(row(page, "web").locator(".replica")).to_have_count(8)
+    assert page.evaluate("[...touched]") == ["#/service/web"]
+
+    site.show(replace(healthy(workers=6), clusters=changed(SMALL.clusters, "prod", stale=True)))
+    expect(page.locator("h1")).to_have_text("The state of 6 of 6 services is unknown")
+    expect(page.locator(".matrix [data-href] .count")).to_have_text(["?/6", "?/5", "?/2", "?/3", "?/1", "?/8"])
+    expect(page.locator(".node-status")).to_have_text(["stale"] * 9)
+    expect(row(page, "web").get_by_role("link")).to_be_focused()
+
+
+def test_a_resolved_problem_stays_while_it_is_pointed_at(open_overview: Open) -> None:
+    page, site = open_overview(SMALL, "viewer")
+    expect(page.locator(".problem")).to_have_count(3)
+    expect(page.locator("main").get_by_role("button")).to_have_count(0)
+    page.locator(".problem").first.hover()
+    site.show(healthy())
+    expect(page.locator(".problem.resolved")).to_have_count(3)
+    expect(page.locator("#announcements")).to_contain_text("Resolved: checkout")
+    page.clock.fast_forward(21_000)
+    site.update(problems=[replace(PROBLEMS[1], id="node/wkr-1", subject="wkr-1", name="wkr-1", services=(), nodes=())])
+    expect(page.locator(".problem")).to_have_count(4)
+    page.locator("h1").hover()
+    expect(page.locator(".problem .row")).to_have_text(["wkr-1"])
+
+
+def test_find_matches_services_images_and_nodes_together(open_overview: Open) -> None:
+    page, _ = open_overview(SMALL)
+    page.keyboard.press("/")
+    page.keyboard.type("wkr-2 CHECKOUT")
+    expect(page.locator(".matrix [data-href] .row")).to_have_text(["checkout"])
+    expect(page.locator(".matrix .replica:not(.faded)")).to_have_count(1)
+    expect(page.locator(".problem .row")).to_have_text(["checkout"])
+    page.locator("#find").fill("app2 8.3.0")
+    expect(page.locator(".matrix [data-href] .row")).to_have_text(["worker-3", "worker-4"])
+    for key in ("Enter", "j", "j", "k"):
+        page.keyboard.press(key)
+    expect(row(page, "app2_worker-3").get_by_role("link")).to_be_focused()
+    page.locator("#find").fill("nothing")
+    expect(page.get_by_role("status")).to_have_text("No service or node matches “nothing”.")
+    page.keyboard.press("Escape")
+    expect(page.locator(".matrix [data-href]")).to_have_count(10)
+
+
+def test_many_nodes_get_tiles_with_the_notable_ones_first(open_overview: Open) -> None:
+    page, site = open_overview(LARGE)
+    notable, last = page.locator(".tiles").first.locator("a"), page.locator(".tiles li").last
+    expect(notable).to_have_text(["wkr-5", "wkr-1", "wkr-3", "wkr-10"])
+    expect(page.locator(".unplaced").get_by_role("img")).to_have_accessible_name("1 waiting")
+    expect(last.locator(".replica")).to_have_count(0)
+    height = page.evaluate("document.body.scrollHeight")
+    last.scroll_into_view_if_needed()
+    expect(last.locator(".replica")).to_have_count(3)
+    assert page.evaluate("document.body.scrollHeight") == height
+
+    page.locator(".service-list").get_by_role("link", name="postgres").hover()
+    expect(page.locator(".tiles li:has(.faded) .replica:not(.faded)")).to_have_attribute("data-key", "postgres.1")
+    site.update(
+        nodes=changed(LARGE.nodes, "wkr-397", state=NodeState.DOWN),
+        replicas=changed(LARGE.replicas, "api.4", state=ReplicaState.RUNNING),
+        services=changed(LARGE.services, "app1_worker-1", ready=24),
+    )
+    expect(notable).to_have_text(["wkr-5", "wkr-397", "wkr-3", "wkr-10"])
+    expect(page.locator(".service-list [data-key='stack/app1'] .count")).to_have_text("249/250")
+    page.locator("#find").fill("checkout")
+    expect(page.locator(".tiles li")).to_have_count(5)
+    assert_fits_and_is_accessible(page)
+
+    site.show(healthy())
+    expect(page.locator(".matrix [data-href] .row")).to_have_text(["checkout"])
+
+
+def test_long_lists_keep_their_problems_and_offer_the_rest(open_overview: Open) -> None:
+    overview = healthy(workers=1, more_services=160, replicas_each=1)
+    crowd = healthy(workers=1, more_services=1, replicas_each=400)
+    problems = tuple(replace(PROBLEMS[0], id=f"p{n}", attention=Attention.UNDER_WAY) for n in range(15))
+    page, site = open_overview(replace(overview, problems=problems))
+    site.update(services=changed(overview.services, "worker-160", ready=0), replicas=crowd.replicas)
+    expect(row(page, "worker-160")).to_contain_text("0/1")
+    expect(row(page, "worker-1").locator(".tally")).to_have_text(["100"] * 4)
+    page.get_by_role("button", name="Show 16 more").click()
+    expect(page.locator(".matrix [data-href]")).to_have_count(166)
+    page.get_by_role("button", name="Show 3 more").click()
+    expect(page.locator(".problem")).to_have_count(15)
+
+
+def test_an_empty_server_offers_the_first_step(open_overview: Open) -> None:
+    page, site = open_overview(EMPTY)
+    expect(page.locator("h1")).to_have_text("No services yet")
+    expect(page.get_by_role("link", name="Paste a stack file")).to_have_attribute("href", "#/apply")
+    assert_accessible(page)
+    site.update(groups=healthy().groups)
+    expect(page.locator(".empty-groups a")).to_have_text(["managers", "workers"])
+
+
+def test_two_tabs_follow_the_controller_through_a_restart(
+    page: Page, site: Site, console_errors: ConsoleErrors
+) -> None:
+    console_errors.allow("Failed to load resource")
+    second = page.context.new_page()
+    for tab in (page, second):
+        site.open(tab)
+        expect(tab.locator("h1")).to_have_text("All 3 services are at their count")
+    with site.server_stopped():
+        for tab in (page, second):
+            expect(tab.locator("#connection")).to_contain_text("Server unreachable")
+            expect(tab.locator("#apply")).to_be_hidden()
+    site.apply(UNPLACEABLE)
+    for tab in (page, second):
+        expect(tab.locator(".problem", has_text="search")).to_contain_text("No node fits search.1")
+        expect(tab.locator(".recent-events")).to_contain_text("search")
+    second.close()
+    site.call(site.core.scale, Key(Kind.WORKLOAD, "web"), 4, "ann")
+    expect(row(page, "web")).to_contain_text("4/4")
