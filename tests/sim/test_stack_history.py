@@ -130,6 +130,40 @@ def test_the_deploy_of_another_tool_can_be_undone_and_restored(command: str) -> 
 
 
 @simulated
+async def test_a_rollback_skips_a_deploy_that_was_taken_back_unchanged(p: Project) -> None:
+    p.sim.world.registry["web:2"] = "sha256:b"
+    await release_with_docker(p)
+    assert (await p.deploy(resolve_image="changed")).totals.restarts == 0
+    await p.core.rollback(SHOP, None, "ann")
+    await p.settle()
+    assert (await history(p))[3:] == [("succeeded", "rollback to generation 1")]
+
+
+@simulated
+async def test_a_failed_deploy_restores_a_service_that_another_tool_added(p: Project) -> None:
+    await p.deploy()
+    cache = p.file["services"]["cache"] = {"image": "web:2"}
+    await p.deploy_with_docker()
+    cache["image"] = "missing:1"
+    await p.send(adopt=True, rollback_on_failure=True)
+    await p.settle()
+    assert p.swarm.services.named("shop_cache").image == "web:2"
+    assert (await history(p))[1] == ("succeeded", "cache created")
+
+
+@simulated
+async def test_an_orphan_that_another_tool_deployed_goes_with_prune(p: Project) -> None:
+    await release_with_docker(p)
+    del p.file["services"]["db"]
+    await p.send()
+    await p.sim.clock.sleep(120)
+    [orphan] = [view for view in await p.sim.views() if view.name == "shop_db"]
+    assert any(one.message.endswith("deploy stack shop with --prune") for one in orphan.conditions)
+    await p.deploy(prune=True)
+    assert [one.name for one in p.swarm.services.listed()] == ["shop_web"]
+
+
+@simulated
 async def test_a_failed_deploy_of_another_tool_is_no_rollback_target(p: Project) -> None:
     await release_with_docker(p, "missing:1")
     await p.send(rollback_on_failure=True)

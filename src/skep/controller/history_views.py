@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable, Iterator
 
 from skep.controller.revisions import changes, complete_generations, image_change, same_but_for_count, shown_spec
-from skep.controller.stacks.history import current_deploy, differs, since_deletion, stack_of
+from skep.controller.stacks.history import current_deploy, differs, since_deletion
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import ConditionType, Deploy, Record, Revision
 from skep.model.views import RevisionView
@@ -47,7 +47,7 @@ def _is_restorable(document: SpecDocument, revision: Revision) -> bool:
     if document.key.kind is not Kind.STACK:
         return not same_but_for_count(revision.spec, document.spec)
     deploy = current_deploy(document)
-    is_other = not deploy.succeeded or differs(revision, stack_of(document.spec), deploy.images)
+    is_other = not deploy.succeeded or differs(revision, document, deploy.images)
     return is_other and revision in since_deletion(document)
 
 

@@ -353,7 +353,8 @@ class StackServiceActuator(ServiceActuator):
     def _notice(self, verb: str, changed: Sequence[Difference]) -> str:
         stack = origin_of(self._workload.spec).stack
         fields = f" with changes to {', '.join(_names(changed))}" if changed else ""
-        return f"the service was {verb} outside skep{fields}; skep leaves it alone until you deploy stack {stack} again"
+        until = f"you deploy stack {stack} {'with --prune' if self._deploy.orphaned else 'again'}"
+        return f"the service was {verb} outside skep{fields}; skep leaves it alone until {until}"
 
     def _logins(self) -> dict[str, str]:
         """The hashes of the known logins, by label."""

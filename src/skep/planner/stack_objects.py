@@ -7,10 +7,11 @@ import hashlib
 import json
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
-from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData
+from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
 from skep.model.stack_objects import VERSION_LABEL, ClusterObject, DataKind, ObjectRef
 from skep.model.views import FieldView, ObjectPlanView
 
@@ -67,6 +68,22 @@ def declared(contents: StackContents) -> set[ObjectRef]:
 def external(contents: StackContents) -> set[ObjectRef]:
     """The objects that a stack uses but does not define."""
     return {ref for service in contents.services for ref in references(service.body)} - declared(contents)
+
+
+def with_deployed_names(service: StackService, contents: StackContents) -> StackService:
+    """Make a service refer to the deployed versions of its configs and secrets."""
+    body = deepcopy(service.body)
+    container = value_at(body, "TaskTemplate", "ContainerSpec")
+    for used, key, versions in (
+        (list_at(container, "Secrets"), "SecretName", contents.secrets),
+        (list_at(container, "Configs"), "ConfigName", contents.configs),
+        ([value_at(container, "Privileges", "CredentialSpec")], "Config", contents.configs),
+    ):
+        names = {data.name: data.deployed_as for data in versions}
+        for reference in used:
+            if isinstance(reference, dict) and (name := names.get(str(reference.get(key)))):
+                reference[key] = name
+    return replace(service, body=body)
 
 
 # --- Versions

@@ -7,13 +7,18 @@ from itertools import takewhile
 from skep.controller.revisions import image_change, revision_to
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.spec import StackSpec
+from skep.model.stack import StackContents
 from skep.model.state import Deploy, Revision, ServiceImage
 from skep.model.views import ObjectPlanView, ServicePlanView, StackPlanView
-from skep.planner.stack_objects import data_of
+from skep.planner.stack_objects import data_of, with_deployed_names
+from skep.planner.stack_service import OLDEST_API, differences
 from skep.store.documents import SpecDocument, readable, spec_of
 
 NAMES_MAX = 3
 """A summary counts the created or adopted services if there are more than this."""
+
+DEPLOYED_OUTSIDE = "deployed outside skep"
+"""The reason of a revision that records another tool's deploy."""
 
 
 def stack_of(text: bytes) -> StackSpec:
@@ -50,11 +55,27 @@ def since_deletion(document: SpecDocument) -> list[Revision]:
     return list(takewhile(lambda revision: not revision.removed, document.history))
 
 
-def differs(revision: Revision, spec: StackSpec, images: Sequence[ServiceImage]) -> bool:
-    """Whether a revision has other contents or images. The options of a deploy do not count."""
+def differs(revision: Revision, document: SpecDocument, images: Sequence[ServiceImage]) -> bool:
+    """Whether a revision has other contents or images than the newest one. The options of a deploy do not count.
+
+    Another tool's deploy is recorded from the live services and not from a file, so only its meaning is compared.
+    """
     pinned = revision.deploy.images if revision.deploy else ()
     has_same_images = {one.service: one.identity for one in pinned} == {one.service: one.identity for one in images}
-    return not has_same_images or stack_of(revision.spec).contents != spec.contents
+    old, new = stack_of(revision.spec).contents, stack_of(document.spec).contents
+    outside = {one.spec for one in document.history if one.why == DEPLOYED_OUTSIDE}
+    is_outside = revision.spec in outside or document.spec in outside
+    return not has_same_images or (_services_differ(old, new) if is_outside else old != new)
+
+
+def _services_differ(*both: StackContents) -> bool:
+    """Compare the services, except for their pinned images."""
+    old, new = ({one.name: with_deployed_names(one, contents).body for one in contents.services} for contents in both)
+    return old.keys() != new.keys() or any(
+        one.name not in ("Image", "Placement.Platforms")
+        for name in old
+        for one in differences(old[name], new[name], {}, OLDEST_API)
+    )
 
 
 def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
@@ -70,9 +91,9 @@ def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
                 "Deploy the files of that revision instead"
             )
         return revision
-    deploy, spec = current_deploy(document), stack_of(document.spec)
+    deploy = current_deploy(document)
     for revision in successful(document):
-        if not deploy.succeeded or differs(revision, spec, deploy.images):
+        if not deploy.succeeded or differs(revision, document, deploy.images):
             return revision
     raise RefusedError(
         f"{document.key} has no earlier successful deploy to roll back to. Choose a revision with `--to`"

@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.services import without_drains
-from skep.controller.stacks.history import current_deploy, stack_of, successful, summary
+from skep.controller.stacks.history import DEPLOYED_OUTSIDE, current_deploy, stack_of, successful, summary
 from skep.controller.stacks.survey import Survey
 from skep.controller.stacks.workloads import workloads_of
 from skep.model.engine import PinnedImage, Service
@@ -24,6 +24,7 @@ _FINISHED_UPDATES = ("", "completed", "rollback_completed")
 def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | None:
     """The last successful deploy, with the changes that another tool has made to its services since.
 
+    A service that the tool has added is included if the request takes it over, so that a rollback restores it too.
     Returns None if nothing differs, or if that tool's rollout has not completed. `taken_over` names the workloads that
     report another tool's deploy. A job's labels do not show one.
     """
@@ -37,11 +38,15 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
     networks = {one.name: one.id for one in survey.inventory.objects.values() if one.kind == "network"}
     images = {one.service: one for one in last.deploy.images}
     services, changes = [], []
-    for workload in workloads_of(stack, survey.cluster.name):
+    known = {one.name: one for one in workloads_of(stack, survey.cluster.name)}
+    added = {one.name: one for one in survey.workloads if one.name in foreign and one.name not in known}
+    for _, workload in sorted((known | added).items()):
         name, body = origin_of(workload).service, origin_of(workload).body
         if live := foreign.get(workload.name):
             pin = PinnedImage(images[name].image, images[name].platforms) if name in images else None
-            if undone := service_change(live, workload, networks, api_version=OLDEST_API, image=pin).fields:
+            if workload.name in added:
+                changes.append(ServicePlanView(live.name, "created"))
+            elif undone := service_change(live, workload, networks, api_version=OLDEST_API, image=pin).fields:
                 fields = tuple(replace(one, old=one.new, new=one.old) for one in undone)
                 changes.append(ServicePlanView(live.name, "configured", fields))
             body, image = body_of(live.spec, networks), live_image(live.spec)
@@ -54,8 +59,8 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
         before.generation + 1,
         who="unknown",
         when_s=max(before.history[0].when_s, *(foreign[one.name].update_began_s for one in changes)),
-        spec=to_json(replace(stack, contents=_contents(survey, stack.contents, services))),
-        why="deployed outside skep",
+        spec=to_json(replace(stack, prune=False, contents=_contents(survey, stack.contents, services))),
+        why=DEPLOYED_OUTSIDE,
         deploy=Deploy(succeeded=True, images=tuple(images.values()), changes=described),
     )
 
@@ -65,7 +70,7 @@ def _foreign_services(survey: Survey, taken_over: Collection[str]) -> Mapping[st
         name: without_drains(live)
         for name, live in survey.services.items()
         if live.labels.get(NAMESPACE_LABEL) == survey.spec.name
-        and (name in taken_over if is_job(live.spec) else UID_LABEL not in live.labels)
+        and (name in taken_over if is_job(live.spec) and name in survey.stored else UID_LABEL not in live.labels)
     }
 
 

@@ -283,7 +283,7 @@ class StackReconciler:
         spec, target = stack_of(document.spec), next(iter(successful(document)), None)
         if not spec.rollback_on_failure or document.paused or current_deploy(document).restores or target is None:
             return False
-        if not differs(target, spec, await self._images(document)):
+        if not differs(target, document, await self._images(document)):
             return False
         earlier, deploy = restored(target)
         added = {one.name for one in spec.contents.services} - {one.name for one in earlier.contents.services}

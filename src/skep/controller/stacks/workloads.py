@@ -1,40 +1,22 @@
 """The workloads of a stack: those that it should have, and those that it has."""
 
 from collections.abc import Mapping, Sequence
-from copy import deepcopy
-from dataclasses import replace
 from functools import lru_cache
 
 from skep.controller.repository import SpecCatalog
 from skep.controller.stacks.history import adopts, stack_of
-from skep.model.json import list_at, value_at
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
-from skep.model.stack import StackContents, StackService
 from skep.model.views import KeyView
 from skep.planner.stack_deploy import ServiceFacts
+from skep.planner.stack_objects import with_deployed_names
 from skep.specs.stack_service import workload_of
 from skep.store.documents import SpecDocument, spec_of
 
 
 def workloads_of(stack: StackSpec, cluster: str) -> tuple[WorkloadSpec, ...]:
     """The workload of each service, in order. They refer to the deployed versions of configs and secrets."""
-    services = (_with_deployed_names(service, stack.contents) for service in stack.contents.services)
+    services = (with_deployed_names(service, stack.contents) for service in stack.contents.services)
     return tuple(workload_of(service, stack.name, cluster, stack.resolve_image) for service in services)
-
-
-def _with_deployed_names(service: StackService, contents: StackContents) -> StackService:
-    body = deepcopy(service.body)
-    container = value_at(body, "TaskTemplate", "ContainerSpec")
-    for references, field, declared in (
-        (list_at(container, "Secrets"), "SecretName", contents.secrets),
-        (list_at(container, "Configs"), "ConfigName", contents.configs),
-        ([value_at(container, "Privileges", "CredentialSpec")], "Config", contents.configs),
-    ):
-        names = {data.name: data.deployed_as for data in declared}
-        for reference in references:
-            if isinstance(reference, dict) and (name := names.get(str(reference.get(field)))):
-                reference[field] = name
-    return replace(service, body=body)
 
 
 @lru_cache(maxsize=256)
