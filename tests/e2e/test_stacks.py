@@ -22,6 +22,7 @@ WAIT = ("--wait", "--timeout", f"{WITHIN_S:g}s")
 LOCAL_IMAGES = ("--resolve-image", "never")
 HOST_NETWORK = {"networks": {"default": {"external": True, "name": "host"}}}
 """Containers start much faster without an overlay network."""
+NAMESPACE = "com.docker.stack.namespace"
 
 
 @pytest.fixture(scope="module")
@@ -62,7 +63,7 @@ class Stack:
 
     def tasks(self, state: str = "") -> set[str]:
         """The IDs of the tasks in this state. By default all, so that even a pending replacement shows."""
-        tasks = ask(self.world.manager(), "/tasks", {"label": [f"com.docker.stack.namespace={self.name}"]})
+        tasks = ask(self.world.manager(), "/tasks", {"label": [f"{NAMESPACE}={self.name}"]})
         return {task["ID"] for task in tasks if state in ("", task["Status"]["State"])}
 
     def spec(self, service: str) -> Any:
@@ -151,6 +152,7 @@ def test_a_stack_is_changed_rolled_back_and_pruned(swarm: World, tmp_path: Path)
     (tmp_path / "page").write_text("second")
     stack.deploy()
     assert stack.exec("web", "cat", "/page") == "second"
+    assert_other_tools_find(stack)
 
     (tmp_path / "page").write_text("third")
     stack.services["agent"]["image"] = "localhost:9/missing:1"
@@ -278,14 +280,36 @@ def object_names(stack: Stack) -> set[str]:
     return {name for kind in ("network", "config", "secret") for name in stack.docker(kind, *listing).split()}
 
 
+def assert_other_tools_find(stack: Stack) -> None:
+    """Portainer lists services and tasks by the stack's label, and derives the access to all other objects from it."""
+    world, services = stack.world, sorted(f"{stack.name}_{name}" for name in stack.services)
+    labelled = {"label": [f"{NAMESPACE}={stack.name}"]}
+    assert stack.name in stack.docker("stack", "ls", "--format", "{{.Name}}").split()
+    assert sorted(stack.docker("stack", "services", "--format", "{{.Name}}", stack.name).split()) == services
+    assert set(stack.docker("stack", "ps", "-q", "--no-trunc", stack.name).split()) == stack.tasks()
+    tasks = ask(world.manager(), "/tasks", labelled)
+    assert {task["ServiceID"] for task in tasks} == {world.services()[name]["ID"] for name in services}
+    assert {task["Spec"]["ContainerSpec"]["Labels"][NAMESPACE] for task in tasks} == {stack.name}
+    objects = [one for kind in ("networks", "configs", "secrets") for one in ask(world.manager(), f"/{kind}", labelled)]
+    assert {one.get("Spec", one)["Name"] for one in objects} == object_names(stack)
+    engines = [world.socket(machine) for machine in world.machines()]
+    containers = [one for engine in engines for one in ask(engine, "/containers/json", labelled)]
+    assert {one["Labels"]["com.docker.swarm.task.id"] for one in containers} >= stack.tasks("running")
+    volumes = {one["Name"] for engine in engines for one in ask(engine, "/volumes", labelled)["Volumes"] or ()}
+    assert volumes == {f"{stack.name}_{name}" for name in stack.objects["volumes"]}
+
+
 def test_a_secret_rotates_and_its_value_is_written_nowhere(swarm: World, tmp_path: Path) -> None:
-    app = service(update_config={"monitor": "1s"}) | {"secrets": ["key"]}
-    stack, skep = Stack(swarm, tmp_path, "vault", {"app": app}, {"secrets": {"key": {"file": "key"}}}), swarm.skep
+    app = service(update_config={"monitor": "1s"}) | {"secrets": ["key"], "volumes": ["data:/data"]}
+    objects = {"secrets": {"key": {"file": "key"}}, "configs": {"page": {"content": "a"}}, "volumes": {"data": {}}}
+    stack, skep = Stack(swarm, tmp_path, "vault", {"app": app}, objects), swarm.skep
     values, responses = (b"the-first-value", b"the-other-value"), []
     for value in values:
         (tmp_path / "key").write_bytes(value)
         responses.append(deploy_as_planned(stack))
     assert stack.exec("app", "cat", "/run/secrets/key").encode() == values[1]
+    assert len(object_names(stack)) == 4
+    assert_other_tools_find(stack)
 
     skep.run("backup", str(tmp_path / "backup"))
     written = [path.read_bytes() for path in (*skep.state.rglob("*"), skep.log, tmp_path / "backup") if path.is_file()]
