@@ -62,9 +62,8 @@ export class LogsTab {
     this.element = h("div", null, tools, this.#list.element, this.#status, this.#warningList);
     // A replica without a container has no log yet, and a deleted service may return.
     store.subscribe(({ all, services }) => {
-      const name = this.replica || subject.name;
-      const mayHaveLog = all || [...services].some((id) => name.startsWith(id) || id.startsWith(name));
-      if (this.#hasStopped && !this.#failed.checked && mayHaveLog) this.#connect();
+      if (!this.#hasStopped || this.#failed.checked) return;
+      if (this.#services().some((id) => store.services.has(id) && (all || services.has(id)))) this.#connect();
     }, signal);
   }
 
@@ -120,11 +119,14 @@ export class LogsTab {
     this.#connect();
   }
 
+  /** The services whose output the stream has. */
+  #services() {
+    if (this.#owner === "stack") return store.servicesOf(this.#subject.name).map(({ id }) => id);
+    return [store.replicas.get(this.replica)?.service ?? (this.replica || this.#subject.name)];
+  }
+
   #replicaCount() {
-    const { kind, name } = this.#subject;
-    const isStack = kind === "stack" && !this.replica;
-    const services = isStack ? store.servicesOf(name).map(({ id }) => id) : [this.replica || name];
-    return sum(services, (service) => store.replicasByService.count(service));
+    return store.replicas.has(this.replica) ? 1 : sum(this.#services(), (id) => store.replicasByService.count(id));
   }
 
   #connect() {

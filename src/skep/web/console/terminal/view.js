@@ -14,6 +14,8 @@ const SIZE_MIN = 2;
 const MONOSPACED = /^[ -~\xa0-\xac\xae-\xff]$/;
 /** A flood of output must leave time for keys. After a drawing, the view rests this many times as long. */
 const REST_FACTOR = 3;
+/** While more rows than this scroll out between two drawings, the scrollback waits. */
+const FLOOD_ROWS = 200;
 
 export class TerminalView {
   field = h("textarea", {
@@ -46,6 +48,8 @@ export class TerminalView {
   #restsUntil = 0;
   #isAtEnd = true;
   #scrollTop = 0;
+  /** @type {Row | undefined} The newest row that had scrolled out at the last drawing. */
+  #lastScrolledOut;
 
   /** @param {Emulator} emulator */
   constructor(emulator) {
@@ -119,12 +123,21 @@ export class TerminalView {
     if (clientHeight && scrollTop !== this.#scrollTop) this.#isAtEnd = scrollHeight - scrollTop - clientHeight < 4;
     this.#scrollTop = scrollTop;
     this.#isScheduled = false;
-    this.#drawScrollback();
+    this.element.classList.toggle("scrolled-up", !this.#isAtEnd);
+    if (this.#isFlooded() && this.#isAtEnd) this.drawSoon();
+    else this.#drawScrollback();
     this.#drawScreen();
     this.#cursor.hidden = !modes.showsCursor;
     for (const { style } of [this.#cursor, this.field]) style.cssText = `--x: ${buffer.x}; --y: ${buffer.y}`;
     if (this.#isAtEnd) this.scrollToEnd();
     this.#restsUntil = performance.now() + REST_FACTOR * (performance.now() - start);
+  }
+
+  #isFlooded() {
+    const { scrolledOut } = this.#emulator.buffer;
+    const known = this.#lastScrolledOut ? scrolledOut.lastIndexOf(this.#lastScrolledOut) + 1 : 0;
+    this.#lastScrolledOut = scrolledOut.at(-1);
+    return scrolledOut.length - known > FLOOD_ROWS;
   }
 
   #drawScrollback() {
