@@ -1,0 +1,181 @@
+"""The console's tab for logs."""
+
+import re
+
+import pytest
+from playwright.sync_api import Locator, Page, expect
+
+from skep.api.access import Role
+from skep.model.errors import UnavailableError
+from tests.e2e.waiting import eventually
+from tests.web.browser import PHONE, ConsoleErrors, assert_accessible
+from tests.web.engines import FIRST_LINE
+from tests.web.site import Site
+
+SET_HIDDEN = """hidden => {
+    Object.defineProperty(document, "hidden", {value: hidden, configurable: true});
+    document.dispatchEvent(new Event("visibilitychange"));
+}"""
+
+
+def texts(page: Page) -> Locator:
+    return page.locator(".log-text")
+
+
+def choose(page: Page, label: str) -> None:
+    page.get_by_role("combobox", name="Replica").select_option(label=label)
+
+
+def numbered(start: int, end: int) -> list[str]:
+    return [f"line {number}" for number in range(start, end)]
+
+
+def await_streams(site: Site, containers: int) -> None:
+    eventually(lambda: site.engines.logs.open, containers)
+
+
+def crash(site: Site, name: str) -> None:
+    """Kill the only replica. Its task keeps the container's ID, as on a real Swarm."""
+    [swarm] = site.world.swarms()
+    service = swarm.services.find(name)
+    assert service
+    [(task, container)] = [(task, task.container_id) for task in service.tasks]
+    swarm.services.kill(container)
+    task.container_id = container
+
+
+def test_logs_are_merged_coloured_and_filtered(page: Page, site: Site) -> None:
+    site.open(page, "#/service/web?shell=", Role.VIEWER)
+    expect(texts(page).filter(has_text=FIRST_LINE).first).to_be_visible()
+    expect(page.get_by_role("tab")).to_have_text(["Logs"])
+    site.log("web.1", "\x1b[1;33mWA\x1b[0mRN \x1b]0;title\x07\x1b[2K<b>slow</b>\x00 \x1b[8mquery", "x" * 5000)
+    site.log("web.2", "warn: disk full", stderr=True)
+
+    search = page.get_by_role("searchbox", name="Filter the log")
+    search.fill("warn")
+    expect(texts(page)).to_have_text(["WARN <b>slow</b> query", "warn: disk full"])
+    expect(page.get_by_text("WA", exact=True)).to_have_css("color", "rgb(135, 80, 0)")
+    expect(page.locator(".log-line.stderr")).to_have_text([re.compile(r"\d\d:\d\d:\d\d web.2 stderr warn")])
+    assert not page.locator(":is([aria-live], [role=log], [role=status]) .log-line").count()
+    assert_accessible(page)
+    for words in ("WARN web.2", "stderr"):
+        search.fill(words)
+        expect(texts(page)).to_have_text(["warn: disk full"])
+
+    search.fill("xxx")
+    page.set_viewport_size(PHONE)
+    page.emulate_media(color_scheme="dark")
+    assert_accessible(page)
+    page.get_by_role("button", name="Show all 5,000 characters").click()
+    expect(texts(page)).to_have_text(["x" * 5000])
+    assert page.evaluate("document.documentElement.scrollWidth") == PHONE["width"]
+
+
+def test_each_screen_offers_its_replicas_with_one_stream(page: Page, site: Site) -> None:
+    site.log("shop_api", "from api")
+    site.log("shop_db", "from db")
+    site.open(page, "#/stack/shop")
+    page.get_by_role("searchbox", name="Filter the log").fill("from")
+    expect(texts(page)).to_have_text(["from api", "from api", "from db"])
+    choose(page, "All of shop_api")
+    expect(texts(page)).to_have_text(["from api", "from api"])
+    choose(page, "shop_db.1")
+    expect(texts(page)).to_have_text(["from db"])
+    expect(page).to_have_url(re.compile(r"\?logs=shop_db\.1$"))
+    await_streams(site, 1)
+
+    overview = site.overview()
+    node = next(replica.node for replica in overview.replicas if replica.id == "shop_db.1")
+    group = next(one.group for one in overview.nodes if one.id == node)
+    in_group = {one.id for one in overview.nodes if one.group == group}
+    for route, nodes in ((f"#/machine/{node}", {node}), (f"#/group/{group}", in_group)):
+        page.evaluate("route => { location.hash = route }", route)
+        expect(page.locator(f"main.screen-{route.split('/')[1]} .log-line").first).to_be_visible()
+        offered = page.locator("#console-logs option").all_text_contents()
+        assert sorted(offered) == sorted(one.id for one in overview.replicas if one.node in nodes)
+        choose(page, "shop_db.1")
+        expect(texts(page)).to_have_text([FIRST_LINE, "from db"])
+        await_streams(site, 1)
+
+
+@pytest.mark.slow
+def test_the_log_stands_still_for_a_reader_and_survives_a_flood(page: Page, site: Site) -> None:
+    site.log("shop_db.1", *numbered(0, 400))
+    site.open(page, "#/service/shop_db?logs=")
+    log, last = page.get_by_role("region", name="Log lines"), texts(page).last
+    expect(last).to_have_text("line 399")
+    expect(last).to_be_in_viewport()
+
+    last.select_text()
+    site.log("shop_db.1", "line 400")
+    expect(page.get_by_role("button", name="Go to the end (1 line more)")).to_be_visible()
+    assert page.evaluate("String(getSelection())") == "line 399"
+    page.evaluate("getSelection().removeAllRanges()")
+    expect(last).to_have_text("line 400")
+
+    for first in ("line 101", FIRST_LINE):
+        log.evaluate("element => element.scrollTo(0, 0)")
+        expect(texts(page).first).to_have_text(first)
+    expect(page.get_by_text("line 101", exact=True)).to_be_in_viewport()
+    assert texts(page).all_text_contents() == [FIRST_LINE, *numbered(0, 401)]
+
+    site.log("shop_db.1", *numbered(401, 21_000))
+    expect(page.get_by_role("button", name="Go to the end (20,000 lines more)")).to_be_visible()
+    expect(log).to_contain_text("Dropped the oldest 1,001 lines")
+    expect(page.get_by_text("line 101", exact=True)).to_be_in_viewport()
+    log.evaluate("element => element.scrollTo(0, element.scrollHeight)")
+    expect(log).to_contain_text(re.compile(r"line 400Dropped 599 lines here.*? line 1000"))
+    page.get_by_role("button", name="Go to the end").click()
+    expect(last).to_be_in_viewport()
+    assert texts(page).all_text_contents() == numbered(20_850, 21_000)
+
+
+def test_the_log_resumes_without_a_gap_or_a_duplicate(page: Page, site: Site, console_errors: ConsoleErrors) -> None:
+    console_errors.allow("Failed to load resource")
+    site.open(page, "#/service/shop_db")
+    expect(texts(page)).to_have_text([FIRST_LINE])
+    [replica] = site.call(site.core.replicas.running, "shop_db")
+
+    with site.server_stopped():
+        expect(page.locator(".console-status")).to_contain_text("Trying again")
+        site.call(site.engines.write, replica.container, "line 0")
+    expect(texts(page)).to_have_text([FIRST_LINE, "line 0"])
+    expect(page.locator(".console-status")).to_be_empty()
+
+    page.evaluate(SET_HIDDEN, True)
+    await_streams(site, 0)
+    site.log("shop_db", "line 1")
+    page.evaluate(SET_HIDDEN, False)
+    expect(texts(page)).to_have_text([FIRST_LINE, *numbered(0, 2)])
+
+    page.get_by_role("tab", name="Terminal").click()
+    await_streams(site, 0)
+    site.log("shop_db", "line 2")
+    page.keyboard.press("ArrowLeft")
+    expect(texts(page)).to_have_text([FIRST_LINE, *numbered(0, 3)])
+
+
+def test_failures_and_warnings_are_shown(page: Page, site: Site, console_errors: ConsoleErrors) -> None:
+    console_errors.allow("status of 404")
+    site.open(page, "#/service/shop_db?logs=shop_db.9")
+    expect(page.locator(".console-status")).to_contain_text("has no replica shop_db.9")
+    choose(page, "All replicas")
+    page.get_by_label("Last failure").check()
+    expect(page.get_by_text("No failed container was found.")).to_be_visible()
+    page.get_by_label("Last failure").uncheck()
+
+    site.log("shop_db", "panic")
+    expect(texts(page)).to_have_text([FIRST_LINE, "panic"])
+    site.call(crash, site, "shop_db")
+    expect(texts(page)).to_have_text([FIRST_LINE, "panic", FIRST_LINE])
+    page.get_by_label("Last failure").check()
+    expect(texts(page)).to_have_text([FIRST_LINE, "panic"])
+
+    [replica] = site.call(site.core.replicas.running, "shop_db")
+    site.call(setattr, site.engines.log_of(replica.container), "error", UnavailableError("the node is down"))
+    page.get_by_label("Last failure").uncheck()
+    warnings = page.get_by_role("list", name="Latest warnings")
+    expect(warnings).to_contain_text(re.compile(r"shop_db\.1: .*the node is down"))
+    assert_accessible(page)
+    page.get_by_role("button", name="Dismiss").click()
+    expect(warnings).to_be_hidden()
