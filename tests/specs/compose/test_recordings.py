@@ -10,6 +10,7 @@ from scripts.compare_stacks import ABSENT, differences, main, read_recorded
 
 from skep.model.errors import InvalidError
 from skep.specs.compose.reader import Stack, create_requests
+from tests.specs.compose.reading import read, task, web
 
 CASES = Path(__file__).resolve().parents[2] / "data" / "stacks"
 STACK_LABEL = {"com.docker.stack.namespace": "st"}
@@ -129,6 +130,20 @@ def test_compose_files_that_docker_refuses_are_read(case: str) -> None:
     recording, stack = _read(case)
     assert recording["exit"] == 1
     assert REFUSED_BY_DOCKER[case] in json.dumps(create_requests(stack.contents))
+
+
+def test_numbers_are_sent_in_dockers_form() -> None:
+    stack = read(web("deploy: {resources: {limits: {cpus: 1/4}}, update_config: {max_failure_ratio: 0.123456789}}"))
+    assert task(stack)["Resources"] == {"Limits": {"NanoCPUs": 250_000_000}}
+    assert '"MaxFailureRatio": 0.12345679,' in json.dumps(create_requests(stack.contents))
+
+
+@pytest.mark.parametrize(
+    ("ports", "warns"),
+    [("1-7:1-7, 1-7:1-7/udp", True), ("1-6:1-6, 1-6:1-6/udp", False), ("9:9, 9:9/udp, 20-40:20-40", False)],
+)
+def test_ports_that_docker_may_reorder_come_with_a_warning(ports: str, warns: bool) -> None:
+    assert _warns_of_restart(read(web(f"ports: [{ports}]"))) == warns
 
 
 def test_comparison_script_fails_on_a_difference(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -6,11 +6,13 @@ import re
 from skep.model.json import JsonObject
 from skep.specs.compose import scalars
 from skep.specs.compose.bodies import omit_empty, renamed
-from skep.specs.compose.report import VALUES, Place
+from skep.specs.compose.report import VALUES, Place, Report
 from skep.specs.compose.shapes import Context, Section, choice, either, ignored, list_of, record, scalar, text
 from skep.specs.compose.yaml_tree import Node
 
 PROTOCOLS = ("tcp", "udp", "sctp")
+STABLE_SORT_MAX = 12
+"""Go's sort, which Docker uses, keeps equal entries in order only in a list this short, or in a sorted one."""
 
 _RANGE = re.compile(r"([0-9]{1,9})(?:-([0-9]{1,9}))?")
 _FIELDS = {"protocol": "Protocol", "target": "TargetPort", "published": "PublishedPort", "mode": "PublishMode"}
@@ -29,9 +31,16 @@ def read_ports(node: Node, place: Place, context: Context) -> list[Section]:
     return [port for entry in entries for port in entry]
 
 
-def endpoint_spec(service: Section) -> JsonObject:
+def endpoint_spec(service: Section, report: Report) -> JsonObject:
     """The `EndpointSpec` of a service."""
-    ports = sorted(service.get("ports", ()), key=lambda port: port.get("published", 0))
+    written = service.get("ports", [])
+    ports = sorted(written, key=lambda port: port["published"])
+    if len(ports) > STABLE_SORT_MAX and ports != written and len({port["published"] for port in ports}) < len(ports):
+        report.differs(
+            service.at("ports"),
+            "entries with the same published port keep their order",
+            "may swap them unless you list the ports in ascending order",
+        )
     mode = service.section("deploy").get("endpoint_mode", "").lower()
     return omit_empty(Mode=mode, Ports=[renamed(port, _FIELDS) for port in ports])
 

@@ -1,6 +1,8 @@
 """Converts scalars by the rules of Docker's Go libraries. Invalid text raises ValueError, which never quotes it."""
 
+import math
 import re
+from array import array
 from decimal import Decimal
 
 from skep.durations import GO_UNITS_S
@@ -10,6 +12,7 @@ NANO = 10**9
 
 _DECIMAL = r"(?:[0-9]{1,30}(?:\.[0-9]{0,30})?|\.[0-9]{1,30})"
 _NUMBER = re.compile(rf"[-+]?{_DECIMAL}(?:[eE][-+]?[0-9]{{1,2}})?")
+_FRACTION = re.compile(r"([0-9]{1,9})/([1-9][0-9]{0,8})")
 _OCTAL = re.compile(r"[-+]?0[0-7]{1,22}")
 _INTEGER = re.compile(r"[-+]?(?:0x[0-9a-f]{1,16}|0o[0-7]{1,22}|0b[01]{1,64}|[1-9][0-9]{0,19}|0)", re.IGNORECASE)
 _SIZE = re.compile(rf"({_NUMBER.pattern}) ?(?:b|([kmgtp])(?:i?b)?)?")
@@ -61,15 +64,20 @@ def port(text: str) -> int:
 
 
 def ratio(text: str) -> float:
-    """A number. A whole one is an int, because Go writes it without a decimal point."""
+    """A number as Go writes a float32: with the fewest digits that identify it, and a whole one as an int."""
     if not _NUMBER.fullmatch(text):
         raise ValueError("must be a number such as 0.2")
-    value = float(text)
+    [exact] = single = array("f", [float(text)])
+    if math.isinf(exact):
+        raise ValueError("is too large")
+    value = next(one for digits in range(9) if array("f", [one := float(f"{exact:.{digits}e}")]) == single)
     return int(value) if value.is_integer() else value
 
 
 def nano_cpus(text: str) -> int | None:
-    """A number of CPUs, in billionths. Empty text counts as unset."""
+    """A number of CPUs, in billionths. It may be a fraction such as `1/2`. Empty text counts as unset."""
+    if fraction := _FRACTION.fullmatch(text):
+        return _bounded(int(fraction[1]) * NANO // int(fraction[2]))
     if text and not _NUMBER.fullmatch(text):
         raise ValueError("must be a number of CPUs such as 0.5")
     return _bounded(Decimal(text) * NANO) if text else None

@@ -70,7 +70,7 @@ def stack_service(
         Mode=deploy.mode(service, report),
         UpdateConfig=deploy.update_config(settings.get("update_config")),
         RollbackConfig=deploy.update_config(settings.get("rollback_config")),
-        EndpointSpec=endpoint_spec(service),
+        EndpointSpec=endpoint_spec(service, report),
     )
     extras = engine_only(service if restart_policy is None else service.without("restart"), gpus, report)
     return StackService(name, body, depends_on, extras)
