@@ -2,6 +2,7 @@
 
 import pytest
 
+from skep.controller.control_plane import Options
 from skep.model.errors import NotFoundError, RefusedError
 from skep.model.views import DryRun
 from tests.sim.stack_files import SHOP
@@ -149,6 +150,17 @@ async def test_a_failed_deploy_restores_a_service_that_another_tool_added(p: Pro
     await p.settle()
     assert p.swarm.services.named("shop_cache").image == "web:2"
     assert (await history(p))[1] == ("succeeded", "cache created")
+
+
+@simulated
+async def test_a_plan_counts_the_deploy_of_another_tool_in_a_full_history(p: Project) -> None:
+    for number in range(Options().history - 1):
+        p.contents["site"] = b"version %d" % number
+        await p.deploy()
+    p.web["image"], p.file["configs"]["site"]["name"] = "web:2", p.mounted("shop_web", "Config")[0]
+    await p.deploy_with_docker()
+    del p.file["configs"]["site"]["name"]
+    assert [one.name for one in (await p.deploy()).objects if one.change == "removed"] == ["shop_site"]
 
 
 @simulated

@@ -164,8 +164,10 @@ class StackRequests:
     async def _object_plans(
         self, survey: Survey, services: Sequence[ServicePlanView], *, is_new: bool
     ) -> tuple[ObjectPlanView, ...]:
-        """A new revision may push the oldest one out of the history, and so release its versions."""
+        """New revisions may push the oldest ones out of the history, and so release their versions."""
         before = survey.before
+        if before and is_new and (outside := outside_revision(survey, await self._taken_over(survey.spec.name))):
+            before = with_revision(before, outside)
         revision = Revision(before.generation + 1 if before else 1, "", 0.0, to_json(survey.spec))
         history = before.history if before and not is_new else await self.catalog.extended_history(before, revision)
         others = await self.objects.other_revisions(survey.spec.key)
