@@ -8,9 +8,10 @@ from playwright.sync_api import Locator, Page, expect
 from skep.api.access import Role
 from skep.model.errors import UnavailableError
 from tests.e2e.waiting import eventually
+from tests.sim.controller import workload
 from tests.web.browser import PHONE, ConsoleErrors, assert_accessible
 from tests.web.engines import FIRST_LINE
-from tests.web.site import Site
+from tests.web.site import WEB, Site
 
 SET_HIDDEN = """hidden => {
     Object.defineProperty(document, "hidden", {value: hidden, configurable: true});
@@ -157,9 +158,13 @@ def test_the_log_resumes_without_a_gap_or_a_duplicate(page: Page, site: Site, co
 
 def test_failures_and_warnings_are_shown(page: Page, site: Site, console_errors: ConsoleErrors) -> None:
     console_errors.allow("status of 404")
-    site.open(page, "#/service/shop_db?logs=shop_db.9")
-    expect(page.locator(".console-status")).to_contain_text("has no replica shop_db.9")
-    choose(page, "All replicas")
+    site.open(page, "#/service/web?logs=web.4")
+    expect(page.locator(".console-status")).to_contain_text("has no replica web.4")
+    site.apply(WEB | workload("web", 4, "web:2"))
+    expect(texts(page)).to_have_text([FIRST_LINE])
+
+    page.evaluate("location.hash = '#/service/shop_db'")
+    expect(page.get_by_role("heading", level=1)).to_contain_text("db")
     page.get_by_label("Last failure").check()
     expect(page.get_by_text("No failed container was found.")).to_be_visible()
     page.get_by_label("Last failure").uncheck()
