@@ -74,7 +74,7 @@ def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) ->
     expect(cell(page, "checkout", "wkr-2").get_by_role("img")).to_have_accessible_name("1 missing")
     expect(cell(page, "files", "No node").get_by_role("img")).to_have_accessible_name("1 waiting")
     expect(page.locator(".node-status")).to_have_text(["", "leader", "", "", "", "drained", "", "lost"])
-    expect(page.locator(".node-load [data-key='wkr-4'] .long")).to_have_text(["2/4", "12/16 GiB", "70%", "94%"])
+    expect(page.locator(".node-load [data-key='wkr-4'] .long")).to_have_text(["2/4", "12/16 GiB", "70%", "15 GiB"])
     expect(page.locator(".recent-events li").first).to_contain_text("wkr-5 is lost")
     cell(page, "checkout", "wkr-2").locator(".replica").hover()
     expect(page.locator("#tooltip")).to_contain_text("checkout.5 missing on wkr-2")

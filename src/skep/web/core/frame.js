@@ -39,14 +39,17 @@ export function startFrame(signal) {
     drawTab();
   };
   routerEvents.addEventListener("breadcrumbs", draw, { signal });
-  store.subscribe((change) => (change.all || change.problems.size || change.clusters.size) && draw(), signal);
+  store.subscribe(
+    (change) => (change.all || change.problems.size || change.clusters.size || change.groups.size) && draw(),
+    signal,
+  );
   announceChanges(signal);
 }
 
-/** The name of the only Swarm, or else that of the server's host. */
+/** The name of the only Swarm, or else that of the server's host. A Swarm named after its managers says too little. */
 function siteName() {
   const swarms = [...store.clusters.values()].filter((cluster) => cluster.managers > 0);
-  return (swarms.length === 1 && swarms[0]?.id) || store.session.hostname;
+  return (swarms.length === 1 && !store.groups.has(swarms[0].id) && swarms[0].id) || store.session.hostname;
 }
 
 function drawBreadcrumbs() {

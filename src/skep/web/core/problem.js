@@ -1,7 +1,7 @@
 // One problem as a row: its subject, cause, age, next steps and actions.
 
 import { h, icon } from "./dom.js";
-import { capitalized } from "./format.js";
+import { capitalized, counted } from "./format.js";
 import { ATTENTION_LABELS, link, readyCount } from "./parts.js";
 import { href } from "./router.js";
 import { store } from "./store.js";
@@ -12,12 +12,14 @@ import { countdown, localTimes, since } from "./time.js";
 /** @import { ListedProblem } from './store.js' */
 
 const NAMES_SHOWN = 4;
+/** Commands whose output is one click away on this page. */
+const READS_ONLY = /^skep (wait|\w+ (describe|history|logs|ls))\b/;
 
 /** @param {ListedProblem} problem @param {Child} [button] The action that most probably helps. */
 export function problemRow(problem, button) {
   if (problem.resolvedSeconds) return resolvedRow(problem, problem.resolvedSeconds);
   const steps = nextSteps(problem);
-  const isAdvised = !steps.length || (problem.attention === "needs-you" && !problem.nextAtSeconds);
+  const isAdvised = !steps.length || (problem.attention === "needs-you" && problem.advice && !problem.nextAtSeconds);
   return h(
     "li",
     { class: "problem", key: problem.id },
@@ -25,7 +27,7 @@ export function problemRow(problem, button) {
     subject(problem),
     cause(problem),
     h("div", { class: "problem-age dim" }, problem.sinceSeconds > 0 && ["for ", since(problem.sinceSeconds)]),
-    h("div", { class: "problem-next" }, isAdvised && advice(problem, Boolean(button)), steps),
+    h("div", { class: "problem-next" }, isAdvised ? advice(problem, Boolean(button)) : steps),
     h("div", { class: "problem-actions" }, logsLink(problem), button),
   );
 }
@@ -79,7 +81,15 @@ function cause(problem) {
     h("p", null, capitalized(localTimes(problem.cause)), places),
     problem.error && h("code", null, problem.error),
     affected && h("p", null, affected),
+    problem.kind === "workload" && problem.reason === "Updating" && rolloutProgress(problem.subject),
   );
+}
+
+/** @param {string} service */
+function rolloutProgress(service) {
+  const replicas = store.replicasByService.get(service);
+  const old = replicas.filter(({ state }) => state === "old").length;
+  return old > 0 && h("p", { class: "dim" }, `${old} of ${counted(replicas.length, "replica")} still to replace`);
 }
 
 /** @param {string} label @param {string[]} ids @param {(id: string) => Child} draw */
@@ -93,7 +103,7 @@ function nameList(label, ids, draw) {
 function advice(problem, hasButton) {
   return [
     problem.advice && h("p", null, capitalized(problem.advice)),
-    !hasButton && problem.command && h("code", null, problem.command),
+    !hasButton && problem.command && !READS_ONLY.test(problem.command) && h("code", null, problem.command),
   ];
 }
 

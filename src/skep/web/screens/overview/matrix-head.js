@@ -6,6 +6,7 @@ import { link, nodeBadge, nodeStatus, readyCount } from "../../core/parts.js";
 import { RESOURCES, shareOf } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
+import { nameClass } from "./placement.js";
 
 /** @import { ResourceKind, Share } from '../../core/resources.js' */
 /** @import { NodeSummary } from '../../core/schema.js' */
@@ -40,12 +41,7 @@ function groupTitles(nodes) {
   return [...runs].map(([key, [{ cluster, group, role }, ...others]]) => {
     const plainTitle = [(store.clusters.size > 1 || !role) && cluster, role && `${role}s`].filter(Boolean).join(" ");
     const title = group
-      ? h(
-          "a",
-          { href: href("group", group) },
-          h("span", { class: "wide-label" }, `${group} `),
-          readyCount("group", group),
-        )
+      ? h("a", { href: href("group", group) }, h("span", null, group), " ", readyCount("group", group))
       : plainTitle || "nodes";
     return h("th", { key, scope: "colgroup", colspan: others.length + 1 }, title);
   });
@@ -58,7 +54,11 @@ function nodeTitle(node) {
   return h(
     "th",
     { key: node.id, scope: "col", class: columnClass(node) },
-    h("a", { href: href("node", node.id), title: node.name }, names(node.name, shortName(node.name))),
+    h(
+      "a",
+      { class: nameClass(node), href: href("node", node.id), title: node.name },
+      names(node.name, shortName(node.name)),
+    ),
     h("div", { class: "node-status" }, nodeStatus(node) ? nodeBadge(node) : role),
   );
 }
@@ -81,7 +81,7 @@ function meterRow(nodes, resource, part) {
   const cells = nodes.map((node) => {
     const share = shareOf([node], resource, part);
     const content = share
-      ? meter(share, part === "Used" ? `${share.percent}%` : fraction(share, resource))
+      ? meter(share, part === "Reserved" ? fraction(share, resource) : use(share, resource))
       : h("span", { class: "sr-only" }, "unknown");
     return h("td", { key: node.id, class: columnClass(node) }, content);
   });
@@ -99,6 +99,11 @@ function meter({ percent, isHigh, text: title }, text) {
 function fraction(share, { field }) {
   const [unit, suffix] = field === "memory" ? [2 ** 30, " GiB"] : [1, ""];
   return `${amount(share.amount / unit)}/${amount(share.total / unit)}${suffix}`;
+}
+
+/** @param {Share} share @param {ResourceKind} resource */
+function use(share, { field, format }) {
+  return field === "memory" ? format(share.amount) : `${share.percent}%`;
 }
 
 /** Groups without machines have no column. */

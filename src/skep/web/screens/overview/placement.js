@@ -23,6 +23,11 @@ function nodeOrder({ cluster, role, group, name, id }) {
   return [cluster || "~", isManager ? "a" : "b", group, name, id].join(" ");
 }
 
+/** The machines of a group differ only in the end of their names, so a long name loses its start. @param {NodeSummary} node */
+export function nameClass({ name, group }) {
+  return group && name.startsWith(group) ? "cut-at-start" : "";
+}
+
 /** @param {ServiceSummary} service */
 export function isNotable(service) {
   return service.ready < service.desired || store.problemsOf("workload", service.id).length > 0;

@@ -6,7 +6,7 @@ import { RESOURCES, shareOf } from "../../core/resources.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
 import { watchUse } from "./list-controls.js";
-import { sortedNodes, squares } from "./placement.js";
+import { nameClass, sortedNodes, squares } from "./placement.js";
 import { Search } from "./search.js";
 
 /** @import { NodeSummary, ReplicaSummary } from '../../core/schema.js' */
@@ -136,9 +136,10 @@ function tileList(title, tiles) {
 }
 
 /** @param {NodeSummary} node */
-function nameLink({ id, name, role, leader }) {
+function nameLink(node) {
+  const { id, name, role, leader } = node;
   const title = [name, leader ? "leader" : role].filter(Boolean).join(", ");
-  return h("a", { class: leader ? "row leader" : "row", href: href("node", id), title }, name);
+  return h("a", { class: `row ${nameClass(node)} ${leader ? "leader" : ""}`, href: href("node", id), title }, name);
 }
 
 /** A bar for each resource: its use, or else its reservations. @param {NodeSummary} node */
