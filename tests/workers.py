@@ -8,7 +8,7 @@ TESTS = Path(__file__).parent
 
 ONE_WORLD = frozenset(
     f"tests/e2e/test_{name}.py"
-    for name in ("crash", "drift", "front_door", "healing", "logs", "neighbours", "quickstart", "releases", "rollout")
+    for name in "crash drift front_door healing logs neighbours quickstart releases rollout web".split()  # noqa: SIM905
 )
 """They use the quickstart's cluster, which is made once."""
 
