@@ -1,15 +1,19 @@
 """The screens of a service, a stack, a group and a machine in a real browser."""
 
 import re
+from dataclasses import replace
+from pathlib import Path
 
-import pytest
-from playwright.sync_api import Locator, Page, expect
+from playwright.sync_api import Browser, Locator, Page, expect
 
+from skep.model.overview import ReplicaState
+from tests.cli.top.overviews import healthy
 from tests.sim import stack_files
 from tests.sim.controller import workload
-from tests.web.browser import ConsoleErrors
+from tests.web.browser import ConsoleErrors, checked_page, visit
 from tests.web.looks import assert_usable_in_all_looks
-from tests.web.site import UNPLACEABLE, WEB, Site
+from tests.web.scripted import scripted_site
+from tests.web.site import UNPLACEABLE, Site
 
 
 def region(page: Page, name: str) -> Locator:
@@ -96,18 +100,21 @@ def test_a_screen_follows_an_object_that_appears_and_disappears(
     expect(region(page, "Events")).to_contain_text("Created")
 
 
-@pytest.mark.slow
-def test_a_service_with_thousands_of_replicas_has_pages_and_a_filter(page: Page, site: Site) -> None:
-    site.apply(WEB | {"Count": 2000})
-    site.settle()
-    site.open(page, "#/service/web")
-    replicas = region(page, "Replicas")
-    expect(replicas).to_contain_text("1–20 of 2000")
-    replicas.get_by_role("button", name="Next page").click()
-    expect(replicas.get_by_role("rowheader").first).to_have_text("web.21")
-    replicas.get_by_label("Filter replicas").fill("web.1999")
-    expect(replicas.get_by_role("rowheader")).to_have_text(["web.1999"])
-    site.apply(WEB | {"Count": 2001})
-    expect(page.locator("h1")).to_have_text("web 2001/2001")
-    expect(replicas.get_by_label("Filter replicas")).to_be_focused()
-    expect(replicas.get_by_role("rowheader")).to_have_text(["web.1999"])
+def test_a_service_with_thousands_of_replicas_has_pages_and_a_filter(
+    browser: Browser, console_errors: ConsoleErrors, tmp_path: Path
+) -> None:
+    console_errors.allow("status of 404")  # The scripted server has only the overview.
+    overview = healthy(more_services=1, replicas_each=5000)
+    with scripted_site(tmp_path, overview) as site, checked_page(browser, console_errors) as page:
+        visit(page, site.link(), "#/service/worker-1")
+        replicas = region(page, "Replicas")
+        names, search = replicas.get_by_role("rowheader"), replicas.get_by_label("Filter replicas")
+        expect(replicas).to_contain_text("1–20 of 5000")
+        replicas.get_by_role("button", name="Next page").click()
+        expect(names.first).to_have_text("worker-1.21")
+        search.fill(".500")
+        expect(names).to_have_text(["worker-1.500", "worker-1.5000"])
+        site.update(replicas=[replace(overview.replicas[-1], state=ReplicaState.DEAD)])
+        expect(names).to_have_text(["worker-1.5000", "worker-1.500"])
+        expect(replicas).to_contain_text("4999 running, 1 dead")
+        expect(search).to_be_focused()

@@ -71,7 +71,16 @@ export function problemButton(problem) {
 export function otherTargetButton(problem, shown) {
   const remedy = remedyOf(problem);
   if (!remedy || isSame(remedy.target, shown)) return null;
-  return actionButton(remedy.action, remedy.target, { label: `${titleOf(remedy.action, remedy.target)}…` });
+  const label = `${titleOf(remedy.action, remedy.target)}…`;
+  return actionButton(remedy.action, remedy.target, { label, class: problem === mainProblem(shown) ? "primary" : "" });
+}
+
+/** The problem whose remedy is the screen's only primary button. @param {Target} shown */
+function mainProblem({ kind, name }) {
+  return store.problemsOf(kind, name).find((problem) => {
+    const remedy = remedyOf(problem);
+    return remedy && (problem.attention === "needs-you" || isSame(remedy.target, { kind, name }));
+  });
 }
 
 /** `Roll back web`. @param {Action} action @param {Target} target */
@@ -142,10 +151,12 @@ function nodeCommands(id) {
 function buttons(target, commands) {
   const problems = store.problemsOf(target.kind, target.name);
   const available = new Set(commands.map((command) => ACTION_OF_COMMAND[command] ?? command));
-  if (problems.every((problem) => problem.attention === "on-purpose")) available.delete("retry");
-  const remedy = problems.map(remedyOf).find((one) => isSame(one?.target, target));
+  if (problems.every(({ attention }) => attention === "on-purpose")) available.delete("retry");
+  const problem = mainProblem(target);
+  const remedy = problem && remedyOf(problem);
+  const primary = isSame(remedy?.target, target) && remedy?.action;
   return ACTIONS.filter((action) => available.has(action)).map((action) => {
     const isQuiet = action === "pause" || action === "remove";
-    return actionButton(action, target, { class: action === remedy?.action ? "primary" : isQuiet ? "quiet" : "" });
+    return actionButton(action, target, { class: action === primary ? "primary" : isQuiet ? "quiet" : "" });
   });
 }

@@ -15,6 +15,7 @@ const ICONS = {
   removed: "remove",
   stop: "remove",
   replace: "replace",
+  move: "replace",
   unchanged: "ok",
   paused: "on-purpose",
   orphaned: "on-purpose",
@@ -27,8 +28,8 @@ const DURATION_FIELD =
 /** @param {Plan} plan */
 export function planView({ items, cautions, notes }) {
   return [
+    cautions.map((text) => caution(`${text}.`)), // First, so that a long plan cannot push them out of view.
     items.length > 0 && h("ul", { class: "plan" }, items.map(itemView)),
-    cautions.map((text) => caution(`${text}.`)),
     notes.map((text) => h("p", { class: "dim" }, localTimes(capitalized(text).replace(/\.?$/, ".")))),
   ];
 }

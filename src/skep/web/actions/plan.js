@@ -91,6 +91,7 @@ function addStack(plan, view, stack) {
   addTotal(plan, "service", "change", stack.totals.configured + stack.totals.adopted);
   addTotal(plan, "service", "remove", stack.totals.removed);
   if (view.change !== "removed") addTotal(plan, "replica", "replace", stack.totals.restarts);
+  for (const { change, replicas } of services) if (change === "removed") addTotal(plan, "replica", "remove", replicas);
 }
 
 /** @param {ServicePlanView} service */

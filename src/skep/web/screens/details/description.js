@@ -7,8 +7,9 @@ import { store } from "../../core/store.js";
 
 /** Changes within this time after a request share the next request. */
 const PAUSE_MS = 150;
-/** After a slow request, the pause is as long as the request, up to this limit. */
-const PAUSE_MAX_MS = 2000;
+/** The status of a large service is costly, so the pause after a slow request is a multiple of it, up to a limit. */
+const PAUSE_FACTOR = 4;
+const PAUSE_MAX_MS = 3000;
 /** A condition can change without an event. An object that is not converged is therefore also loaded on a timer. */
 const RECHECK_MS = 3000;
 
@@ -60,7 +61,7 @@ export class Resource {
       this.#outdated = false;
       this.#busy = true;
       await this.#load();
-      const pause = Math.min(PAUSE_MAX_MS, Math.max(PAUSE_MS, performance.now() - started));
+      const pause = Math.min(PAUSE_MAX_MS, Math.max(PAUSE_MS, PAUSE_FACTOR * (performance.now() - started)));
       await sleep(pause);
       this.#busy = false;
     }

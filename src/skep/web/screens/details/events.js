@@ -12,7 +12,7 @@ import { Pager, section } from "./lists.js";
 /** @typedef {{text: string, atSeconds: number}} Step A step without a set time has `atSeconds` 0. */
 
 const TIMELINE_EVENTS = 3;
-const PROBLEM_REASONS = new Set(["NeedsYou", "UnderWay", "OnPurpose"]);
+const PROBLEM_REASONS = new Set(["UnderWay", "OnPurpose"]);
 const DAY_SECONDS = 86400;
 
 /**
@@ -31,6 +31,7 @@ export function message(text) {
  */
 export function timeline(events, steps) {
   const past = events
+    .filter((event) => event.reason !== "NeedsYou") // It repeats the headline and the event before it.
     .slice(-TIMELINE_EVENTS)
     .map((event) => entry("past", event.seq, eventTime(event), summary(event)));
   const future = steps.map(({ text, atSeconds }, index) => {

@@ -58,6 +58,8 @@ function isMeasured(node) {
 function meter({ label, field, format }, part, nodes) {
   const total = sum(nodes, (node) => node[field]);
   const taken = sum(nodes, (node) => node[`${field}${part}`] ?? 0);
+  const [number, unit] = format(taken).split(" ");
+  const sharesUnit = !taken || format(total).includes(` ${unit}`);
   const percent = total ? Math.round((100 * taken) / total) : 0;
   return h(
     "p",
@@ -67,7 +69,7 @@ function meter({ label, field, format }, part, nodes) {
       style: `--filled: ${percent}%`,
     },
     h("span", null, `${label} ${part.toLowerCase()} `),
-    h("span", { class: "dim" }, `${taken ? format(taken) : 0} of ${format(total)} `),
+    h("span", { class: "dim" }, `${sharesUnit ? number : format(taken)} of ${format(total)} `),
     h("b", { class: "num" }, `${percent}%`),
   );
 }

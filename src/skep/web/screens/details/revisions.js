@@ -71,9 +71,9 @@ function rollbackButton({ generation }, { kind, name }) {
  */
 function result(revision, isNewest, { kind, name }) {
   if (!isNewest || revision.removed) return h("span", { class: "dim" }, revision.result);
-  if (revision.result === "succeeded") return h("span", { class: "badge" }, icon("ok"), "current");
-  const attention = store.attentionOf(kind, name) || "under-way";
-  return h("span", { class: `badge ${attention}` }, icon(attention), revision.result);
+  const attention = store.attentionOf(kind, name);
+  if (revision.result === "succeeded") return h("span", { class: "badge" }, !attention && icon("ok"), "current");
+  return h("span", { class: `badge ${attention}` }, icon(attention || "under-way"), revision.result);
 }
 
 /**

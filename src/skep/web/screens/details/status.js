@@ -249,7 +249,7 @@ function conditions(list) {
       { key: condition.type },
       h("th", { scope: "row" }, condition.type),
       h("td", { class: "dim" }, condition.status ? "True" : "False"),
-      h("td", { class: "dim condition-reason" }, condition.reason),
+      h("td", { class: "dim condition-reason" }, condition.reason !== condition.type && condition.reason),
       h("td", { class: "condition-text" }, message(condition.message)),
       h("td", { class: "dim num" }, condition.sinceSeconds > 0 && since(condition.sinceSeconds)),
     ),
