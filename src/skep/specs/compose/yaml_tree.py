@@ -137,11 +137,12 @@ class _Scanner(Scanner):
     def scan_plain(self) -> Any:
         reader, indent = self.reader, self.indent + 1
         pattern = _FLOW_PLAIN if self.flow_context else _BLOCK_PLAIN
-        start, parts, folded = reader.get_mark(), [], []
+        start, parts = reader.get_mark(), []
+        folded: list[str] | None = None
         while line := reader.take(pattern):
             self.allow_simple_key = False
-            parts += [*folded, line]
-            folded = reader.peek() not in ":,]}" and self.scan_plain_spaces(indent, start)
+            parts += [*(folded or ()), line]
+            folded = None if reader.peek() in ":,]}" else self.scan_plain_spaces(indent, start)
             if not folded or reader.peek() == "#" or (reader.column < indent and not self.flow_context):
                 break
         return ScalarToken("".join(parts), True, start, start)
