@@ -123,6 +123,9 @@ def test_plan_tells_actions_and_changes_nothing(server: Running) -> None:
             "fields": [],
             "effects": [effect("create", 1)],
             "stack": None,
+            "generation": 0,
+            "restores": 0,
+            "positions": [],
         }
     ]
     assert server.request("GET", "/v1/workloads/new")[0] == 404
@@ -422,6 +425,8 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/check",
         "/v1/delete",
         "/v1/status",
+        "/v1/session",
+        "/v1/web/link",
         "/v1/clusters",
         "/v1/clusters/{name}/recover",
         "/v1/unmanaged-stacks",
@@ -436,8 +441,8 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/workloads/{name}/logs",
         "/v1/images/{which}",
         *(f"/v1/{kind}{rest}" for kind in ("groups", "workloads") for rest in KEY_PATHS),
-        *(f"/v1/stacks{rest}" for rest in KEY_PATHS if rest != "/{name}/scale"),
-        *(f"/v1/stacks/{{name}}/{rest}" for rest in ("deploy", "plan", "rollback/plan", "services", "logs")),
+        *(f"/v1/stacks{rest}" for rest in KEY_PATHS if not rest.startswith("/{name}/scale")),
+        *(f"/v1/stacks/{{name}}/{rest}" for rest in ("deploy", "plan", "services", "logs")),
         "/submit",
         "/status",
         "/healthz",
@@ -453,6 +458,8 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
 
 KEY_PATHS = (
     "",
+    "/{name}/commands",
+    *(f"/{{name}}/{command}/plan" for command in ("scale", "rollback", "retry", "pause", "resume", "delete")),
     "/{name}",
     "/{name}/scale",
     "/{name}/free",

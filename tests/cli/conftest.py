@@ -4,8 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from skep.cli import click_parser
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
-from tests.api.running import Running, running
+from tests.api.running import DEADLINE_S, Running, running
 from tests.cli.shell import Shell
 
 
@@ -15,6 +16,7 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterat
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("NO_COLOR", "")  # set, so that it is as before afterwards, whatever --no-color makes of it
     monkeypatch.setenv("INFRAKIT_PLUGINS_DIR", str(tmp_path / "no-plugins"))
+    monkeypatch.setattr(click_parser, "ASK_S", DEADLINE_S)  # a busy host must not empty a completion
     monkeypatch.setenv("TZ", "UTC")
     time.tzset()
     yield

@@ -1,5 +1,6 @@
 """The quick reader of command lines reads as Click does, or leaves it to Click."""
 
+import re
 import shutil
 from dataclasses import replace
 from pathlib import Path
@@ -181,7 +182,8 @@ def test_both_readers_lead_to_the_same_output_and_exit_code(
             found = reader(words)
             assert found is not None
             shutil.rmtree(tmp_path / "state", ignore_errors=True)  # commands that are no clients keep things there
-            ends.append((words, run(*found), *capsys.readouterr()))
+            code = run(*found)
+            ends.append((words, code, *(re.sub(r" *\d+\.\ds ", "", text) for text in capsys.readouterr())))
         assert ends[0] == ends[1]
 
 
