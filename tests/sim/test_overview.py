@@ -372,5 +372,7 @@ def test_a_failing_workload_shows_no_secret_and_leaves_nothing_after_deletion(ki
 
 def test_a_crash_loop_announces_the_restart() -> None:
     task = Mock(state="starting", desired_state="running")
-    assert _task_step("web.1", task, None).text == "web.1 counts as ready once it is healthy"
-    assert _task_step("web.1", task, Mock(state="failed")).text == "the Swarm is restarting web.1"
+    assert _task_step("web.1", task, None, 5).text == "web.1 counts as ready once it is healthy"
+    assert _task_step("web.1", task, Mock(state="failed"), 5).text == "the Swarm is restarting web.1"
+    delayed = Mock(state="ready", desired_state="ready", created_s=100)
+    assert _task_step("web.1", delayed, Mock(state="failed"), 30).at_s == 130
