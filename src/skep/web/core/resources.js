@@ -1,6 +1,6 @@
 // The CPU and memory of nodes: how much is reserved, and how much is used.
 
-import { bytes, counted, sum } from "./format.js";
+import { bytes, counted, amount as rounded, sum } from "./format.js";
 import { store } from "./store.js";
 
 /** @import { NodeSummary } from './schema.js' */
@@ -11,12 +11,12 @@ const HIGH_PERCENT = 85;
 
 /** @type {ResourceKind[]} */
 export const RESOURCES = [
-  { label: "CPU", field: "cpus", format: (cores) => counted(Number(cores.toFixed(2)), "core") },
+  { label: "CPU", field: "cpus", format: (cores) => counted(Number(rounded(cores)), "core") },
   { label: "Memory", field: "memory", format: bytes },
 ];
 
 /** Whether the node is up and reports its capacity. @param {NodeSummary} node */
-export function hasCapacity(node) {
+function hasCapacity(node) {
   return node.cpus > 0 && node.state !== "down" && node.state !== "lost";
 }
 
@@ -38,6 +38,8 @@ export function shareOf(nodes, { field, format }, part) {
   if (!total) return null;
   const amount = sum(known, (node) => node[`${field}${part}`] ?? 0);
   const percent = Math.round((100 * amount) / total);
-  const text = `${amount ? format(amount) : 0} of ${format(total)}`;
+  const [number, unit] = format(amount).split(" ");
+  const sharesUnit = !amount || format(total).includes(` ${unit}`);
+  const text = `${sharesUnit ? number : format(amount)} of ${format(total)}`;
   return { amount, total, percent, isHigh: percent >= HIGH_PERCENT, text };
 }

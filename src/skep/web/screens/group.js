@@ -2,12 +2,13 @@
 
 import { h } from "../core/dom.js";
 import { counted } from "../core/format.js";
+import { message } from "../core/messages.js";
 import { link, nodeBadge, nodeStatus, readyCount } from "../core/parts.js";
+import { RESOURCES } from "../core/resources.js";
 import { store } from "../core/store.js";
 import { Description } from "./details/description.js";
-import { message } from "./details/events.js";
 import { Pager, Table } from "./details/lists.js";
-import { RESOURCES, resourceSection, usedPercent } from "./details/resources.js";
+import { resourceSection, usedPercent } from "./details/resources.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
 import { errorAndNextStep, objectPanel, problemNotes, readiness } from "./details/status.js";

@@ -2,11 +2,11 @@
 
 import { h } from "../core/dom.js";
 import { byName, counted } from "../core/format.js";
+import { message } from "../core/messages.js";
 import { readyCount } from "../core/parts.js";
 import { href } from "../core/router.js";
 import { store } from "../core/store.js";
 import { Description, Resource } from "./details/description.js";
-import { message } from "./details/events.js";
 import { Pager, portList, Table } from "./details/lists.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";

@@ -1,9 +1,9 @@
 // An object's events: the latest ones on a timeline with the next steps, and all of them in a list.
 
 import { h } from "../../core/dom.js";
-import { capitalized } from "../../core/format.js";
+import { eventSentence, message } from "../../core/messages.js";
 import { store } from "../../core/store.js";
-import { clock, countdown, localTimes, now, since, timestamp } from "../../core/time.js";
+import { clock, countdown, now, since, timestamp } from "../../core/time.js";
 import { Pager, section } from "./lists.js";
 
 /** @import { Child } from "../../core/dom.js" */
@@ -12,18 +12,7 @@ import { Pager, section } from "./lists.js";
 /** @typedef {{text: string, atSeconds: number}} Step A step without a set time has `atSeconds` 0. */
 
 const TIMELINE_EVENTS = 3;
-const PROBLEM_REASONS = new Set(["UnderWay", "OnPurpose"]);
 const DAY_SECONDS = 86400;
-
-/**
- * Formats a message of the server: times become local, and text in backticks becomes code.
- * @param {string} text
- */
-export function message(text) {
-  return localTimes(text)
-    .split(/`([^`]+)`/)
-    .map((part, index) => (index % 2 ? h("code", null, part) : part));
-}
 
 /**
  * @param {Event[]} events Oldest first.
@@ -33,7 +22,7 @@ export function timeline(events, steps) {
   const past = events
     .filter((event) => event.reason !== "NeedsYou") // It repeats the headline and the event before it.
     .slice(-TIMELINE_EVENTS)
-    .map((event) => entry("past", event.seq, eventTime(event), summary(event)));
+    .map((event) => entry("past", event.seq, eventTime(event), eventSentence(event)));
   const future = steps.map(({ text, atSeconds }, index) => {
     const order = index === 0 ? "next" : "then";
     return entry("future", index, atSeconds && store.online ? countdown(atSeconds) : order, message(text));
@@ -41,13 +30,6 @@ export function timeline(events, steps) {
   if (past.length + future.length === 0) return null;
   const list = h("ol", null, past, entry("present", 0, "now", null), future);
   return h("div", { key: "timeline", class: "timeline" }, h("h2", null, "Timeline"), list);
-}
-
-/** An event as a sentence. The reason is left out if the message says the same. @param {Event} event */
-function summary({ reason, message: text }) {
-  const words = reason.replace(/(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase();
-  const isImplied = PROBLEM_REASONS.has(reason) || text.includes(words.split(" ").at(-1) ?? "");
-  return message(isImplied ? text : `${capitalized(words)}: ${text}`);
 }
 
 /**

@@ -3,10 +3,10 @@
 import { actionButton } from "../../actions/buttons.js";
 import { h, icon } from "../../core/dom.js";
 import { counted } from "../../core/format.js";
+import { message } from "../../core/messages.js";
 import { link } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 import { since } from "../../core/time.js";
-import { message } from "./events.js";
 import { section } from "./lists.js";
 
 /** @import { Child } from "../../core/dom.js" */

@@ -4,10 +4,11 @@ import { otherTargetButton, remedyOf } from "../../actions/buttons.js";
 import { mayChange } from "../../actions/target.js";
 import { h, icon } from "../../core/dom.js";
 import { capitalized, counted } from "../../core/format.js";
+import { message } from "../../core/messages.js";
 import { ATTENTION_LABELS, link } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 import { countdown, since } from "../../core/time.js";
-import { message, timeline } from "./events.js";
+import { timeline } from "./events.js";
 
 /** @import { Child } from "../../core/dom.js" */
 /** @import { Condition, Event, KeyView, ProblemView } from "../../core/schema.js" */
