@@ -7,11 +7,24 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from skep.controller.overview.feed import LISTS
+from playwright.sync_api import Page
+
+from skep.api.control_plane_api import Info
+from skep.controller.overview.feed import LISTS, Feed
 from skep.model.overview import Overview
+from skep.model.state import Event
 from tests.api.front_double import FrontDouble
 from tests.api.web_running import WebRunning, web_running
 from tests.cli.top.overviews import EVENTS, NOW_S
+from tests.web.browser import TIMEOUT_S
+
+_HAS_VERSION = """async ([version, seconds]) => {
+    const {store} = await import("/web/core/store.js");
+    return store.version === version || new Promise((resolve) => {
+        store.subscribe(() => store.version === version && resolve(true));
+        setTimeout(resolve, seconds * 1000, false);
+    });
+}"""
 
 
 class _Front(FrontDouble):
@@ -20,32 +33,53 @@ class _Front(FrontDouble):
     def __init__(self) -> None:
         super().__init__()
         self.log, self._offset_s = list(EVENTS), NOW_S - time.monotonic()
+        self.version = super().info().version
+
+    def info(self) -> Info:
+        return replace(super().info(), version=self.version)
 
     async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
         return replace(await super().overview(since, wait_s), at_s=time.monotonic() + self._offset_s)
 
 
 class ScriptedSite:
-    def __init__(self, server: WebRunning, front: FrontDouble) -> None:
-        self._server, self._feed = server, front.feed
+    def __init__(self, server: WebRunning, front: _Front) -> None:
+        self._server, self._front = server, front
 
     def link(self, role: str = "admin") -> str:
         return f"http://127.0.0.1:{self._server.port}/#key={self._server.key(role)}"
 
     def show(self, overview: Overview) -> None:
         """Replace everything. Watchers receive the difference."""
-        current = self._feed.since("", 0)
+        current = self._front.feed.since("", 0)
         self._publish({name: (getattr(current, name), getattr(overview, name)) for name in LISTS})
 
     def update(self, **lists: Any) -> None:
         """Add or replace items."""
         self._publish({name: ((), items) for name, items in lists.items()})
 
+    def upgrade(self, overview: Overview, events: list[Event]) -> None:
+        """Act like a newer server with another history. Watchers receive a snapshot."""
+        old, new = self._front.feed, Feed("upgraded")
+        for name in LISTS:
+            new.stage(name, (), getattr(overview, name))
+        new.publish()
+
+        async def switch() -> None:
+            self._front.feed, self._front.log, self._front.version = new, events, "99.0"
+            old.stage("nodes", (), overview.nodes)
+            old.publish()  # wakes its watchers
+
+        self._server.run(switch())
+
+    def wait_until_shown(self, page: Page) -> None:
+        assert page.evaluate(_HAS_VERSION, [self._front.feed.version, TIMEOUT_S])
+
     def _publish(self, changes: dict[str, tuple[Any, Any]]) -> None:
         async def publish() -> None:
             for name, (old, new) in changes.items():
-                self._feed.stage(name, old, new)
-            self._feed.publish()
+                self._front.feed.stage(name, old, new)
+            self._front.feed.publish()
 
         self._server.run(publish())
 

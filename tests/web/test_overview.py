@@ -10,7 +10,7 @@ from playwright.sync_api import Browser, Locator, Page, expect
 
 from skep.model.overview import Attention, NodeState, Overview, ReplicaState
 from skep.model.spec import Key, Kind
-from tests.cli.top.overviews import EMPTY, PROBLEMS, healthy, troubled
+from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, healthy, node, troubled
 from tests.web.browser import DESKTOP, PHONE, ConsoleErrors, assert_accessible, checked_page, visit
 from tests.web.scripted import ScriptedSite, in_stacks, scripted_site
 from tests.web.site import UNPLACEABLE, Site
@@ -22,12 +22,12 @@ LARGE = in_stacks(troubled(workers=397, more_services=50, replicas_each=25), 10)
 
 
 @pytest.fixture
-def open_overview(browser: Browser, tmp_path: Path) -> Iterator[Open]:
+def open_overview(browser: Browser, tmp_path: Path, console_errors: ConsoleErrors) -> Iterator[Open]:
     with ExitStack() as stack:
 
         def open_(overview: Overview, role: str = "admin") -> tuple[Page, ScriptedSite]:
             site = stack.enter_context(scripted_site(tmp_path, overview))
-            page = stack.enter_context(checked_page(browser))
+            page = stack.enter_context(checked_page(browser, console_errors))
             page.clock.install()
             visit(page, site.link(role))
             return page, site
@@ -117,6 +117,35 @@ def test_a_resolved_problem_stays_while_it_is_pointed_at(open_overview: Open) ->
     expect(page.locator(".problem .row")).to_have_text(["wkr-1"])
 
 
+def test_a_machine_keeps_its_problem_and_place_with_a_new_id(open_overview: Open) -> None:
+    nodes = tuple(replace(node(n), name=f"node{n}", machine=f"m{n}") for n in (10, 9, 5))
+    page, site = open_overview(replace(EMPTY, nodes=nodes, problems=PROBLEMS[1:]))
+    joined = replace(PROBLEMS[1], id="node/prod/abc", subject="prod/abc", nodes=("prod/abc",))
+    site.show(replace(EMPTY, nodes=(*nodes[:2], replace(nodes[2], id="prod/abc")), problems=(joined, PROBLEMS[2])))
+    expect(page.locator(".problem .row")).to_have_attribute("href", "#/machine/prod/abc")
+    assert page.locator(".problem.resolved").count() == 0
+    expect(page.locator(".node-names a .long")).to_have_text(["node5", "node9", "node10"])
+
+
+def test_an_open_tab_follows_a_new_key_and_an_upgrade(open_overview: Open) -> None:
+    page, site = open_overview(SMALL)
+    page.get_by_role("button", name="Roll back…").press("j")
+    expect(page.locator(".problem .row").nth(1)).to_be_focused()
+    other = page.context.new_page()
+    other.goto(site.link("viewer").replace("#", "#/?") + "&a=1")
+    expect(page.locator("#session")).to_contain_text("(viewer)")
+    expect(page.locator("main").get_by_role("button")).to_have_count(0)
+    assert other.url.endswith("/#/?a=1")
+
+    site.upgrade(healthy(), [replace(one, message="renumbered") for one in EVENTS])
+    for tab in (page, other):
+        expect(tab.locator(".recent-events li", has_text="renumbered")).to_have_count(3)
+    expect(page.locator("#session")).to_contain_text("skep 99.0")
+    with page.expect_event("load"):
+        page.evaluate("location.hash = '#/nowhere'")
+    expect(page.locator("h1")).to_have_text("Page not found")
+
+
 def test_find_matches_services_images_and_nodes_together(open_overview: Open) -> None:
     page, _ = open_overview(SMALL)
     page.keyboard.press("/")
@@ -163,7 +192,8 @@ def test_many_nodes_get_tiles_with_the_notable_ones_first(open_overview: Open) -
     expect(page.locator(".matrix [data-href] .row")).to_have_text(["checkout"])
 
 
-def test_long_lists_keep_their_problems_and_offer_the_rest(open_overview: Open) -> None:
+def test_long_lists_keep_their_problems_and_offer_the_rest(open_overview: Open, console_errors: ConsoleErrors) -> None:
+    console_errors.allow("404.*/v1/workloads/worker-159")
     overview = healthy(workers=1, more_services=160, replicas_each=1)
     crowd = healthy(workers=1, more_services=1, replicas_each=400)
     problems = tuple(replace(PROBLEMS[0], id=f"p{n}", attention=Attention.UNDER_WAY) for n in range(15))
@@ -175,6 +205,13 @@ def test_long_lists_keep_their_problems_and_offer_the_rest(open_overview: Open) 
     expect(page.locator(".matrix [data-href]")).to_have_count(166)
     page.get_by_role("button", name="Show 3 more").click()
     expect(page.locator(".problem")).to_have_count(15)
+
+    last = row(page, "worker-159").get_by_role("link")
+    last.press("Enter")
+    expect(page.locator("main.screen-service")).to_be_visible()
+    page.keyboard.press("Escape")
+    expect(last).to_be_focused()
+    expect(last).to_be_in_viewport()
 
 
 def test_an_empty_server_offers_the_first_step(open_overview: Open) -> None:

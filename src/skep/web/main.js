@@ -8,7 +8,7 @@ import { setTab, startFrame, startTheme } from "./core/frame.js";
 import { startInput } from "./core/input.js";
 import { emptyState } from "./core/parts.js";
 import { startRouter } from "./core/router.js";
-import { load, save } from "./core/storage.js";
+import { load, onSaved, save } from "./core/storage.js";
 import { store } from "./core/store.js";
 import { startClock } from "./core/time.js";
 import * as overview from "./screens/overview/overview.js";
@@ -28,10 +28,15 @@ const SCREENS = {
 };
 
 /** The key in `#key=KEY` or `#/service/web?key=KEY`. */
-const KEY_IN_LINK = /[#?&]key=([^&]*)/;
+const KEY_IN_LINK = /([#?&])key=([^&]*)&?/;
+
+/** The version of skep that served this page. */
+let pageVersion = "";
 
 /** @param {string} name @returns {Promise<Screen>} */
 async function loadScreen(name) {
+  // The modules of an upgraded server may not fit those that are loaded. Between two screens, a reload loses nothing.
+  if (store.online && store.session.version !== pageVersion) location.reload();
   const importScreen = Object.hasOwn(SCREENS, name) && SCREENS[name];
   if (!importScreen) {
     return { render: () => emptyState("Page not found", h("p", null, h("a", { href: "#/" }, "Go to the overview"))) };
@@ -49,8 +54,8 @@ async function loadScreen(name) {
 
 /** Remove the key from the address, so that it is not bookmarked or shared. */
 function takeKeyFromLink() {
-  const key = KEY_IN_LINK.exec(location.hash)?.[1] ?? "";
-  const route = location.hash.startsWith("#/") ? location.hash.replace(KEY_IN_LINK, "") : "#/";
+  const key = KEY_IN_LINK.exec(location.hash)?.[2] ?? "";
+  const route = location.hash.startsWith("#/") ? location.hash.replace(KEY_IN_LINK, "$1").replace(/[?&]$/, "") : "#/";
   if (key) history.replaceState(null, "", route);
   return key;
 }
@@ -80,6 +85,7 @@ async function connect() {
       if (key) await saveKey(key);
       const [snapshot, session] = await Promise.all([get("/v1/overview"), get("/v1/session")]);
       store.session = /** @type {Session} */ (session);
+      pageVersion = store.session.version;
       applyUpdate(/** @type {Overview} */ (snapshot));
       return true;
     } catch (error) {
@@ -103,7 +109,7 @@ function showError(error) {
     h("p", null, "Run this command on the host of the server, and open the link that it prints:"),
     h("pre", null, command),
   );
-  addEventListener("storage", ({ key }) => key === "skep.key" && location.reload());
+  onSaved("key", () => location.reload());
 }
 
 /** @param {string} title @param {Children} children */

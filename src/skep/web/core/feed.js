@@ -5,11 +5,12 @@
 // A tab takes the lead when it becomes visible, when the leader closes, or when the leader falls silent.
 
 import { ApiError, get, stream } from "./api.js";
+import { onSaved } from "./storage.js";
 import { store } from "./store.js";
 import { now, setClock } from "./time.js";
 
 /** @import { StreamEvent } from './api.js' */
-/** @import { Event } from './schema.js' */
+/** @import { Event, Session } from './schema.js' */
 /** @import { Update } from './store.js' */
 /**
  * @typedef {{type: 'update', since: string, update: Update} | {type: 'heartbeat', version: string}
@@ -31,6 +32,7 @@ export class Feed {
   #onRefused;
   #catchUp = oneAtATime(() => this.#fetchChanges());
   #reloadEvents = oneAtATime(() => this.#fetchEvents());
+  #reloadSession = oneAtATime(() => this.#fetchSession());
 
   /** @param {(error: ApiError) => void} onRefused Called if the server withdraws access. The feed has then stopped. */
   constructor(onRefused) {
@@ -42,6 +44,7 @@ export class Feed {
     const { signal } = this.#stopped;
     this.#channel.onmessage = ({ data }) => this.#receive(data);
     document.addEventListener("visibilitychange", () => document.hidden || this.#requestLead(true), { signal });
+    onSaved("key", this.#reloadSession, signal);
     this.#watchLeader();
     this.#reloadEvents();
     this.#requestLead(!document.hidden);
@@ -107,12 +110,12 @@ export class Feed {
     this.#watchLeader();
     switch (message.type) {
       case "update":
-        if (message.since === store.version) applyUpdate(message.update);
+        if (message.since === store.version) this.#apply(message.update);
         return this.#checkVersion(message.update.version);
       case "heartbeat":
         return this.#checkVersion(message.version);
       case "event":
-        if (message.event.seq === lastEventNumber() + 1) store.addEvents([message.event]);
+        if (message.event.seq === lastEventNumber() + 1) store.addEvent(message.event);
         else if (message.event.seq > lastEventNumber()) this.#reloadEvents();
         return;
       case "gap":
@@ -120,6 +123,14 @@ export class Feed {
       case "offline":
         return store.setOnline(false);
     }
+  }
+
+  /** A snapshot may come from a new server, with another version and other event numbers. @param {Update} update */
+  #apply(update) {
+    applyUpdate(update);
+    if (update.removed) return;
+    this.#reloadEvents();
+    this.#reloadSession();
   }
 
   #watchLeader() {
@@ -141,16 +152,29 @@ export class Feed {
     const done = new AbortController();
     /** @param {StreamEvent} event */
     const onEvent = ({ data }) => {
-      if (version === store.version) applyUpdate(/** @type {Update} */ (data));
+      if (version === store.version) this.#apply(/** @type {Update} */ (data));
       done.abort();
     };
     const options = { lastEventId: version, silenceSeconds: SILENCE_SECONDS, onError: () => done.abort() };
     await stream("/v1/overview/stream", onEvent, done.signal, options).catch((error) => this.#handleError(error));
   }
 
+  /** The stream may deliver newer events while the list is on its way. */
   async #fetchEvents() {
+    const earlier = new Set(store.events);
     try {
-      store.addEvents(/** @type {Event[]} */ (await get("/v1/events")), []);
+      const events = /** @type {Event[]} */ (await get("/v1/events"));
+      const newer = store.events.filter((event) => !earlier.has(event) && event.seq > (events.at(-1)?.seq ?? 0));
+      store.setEvents([...events, ...newer]);
+    } catch (error) {
+      this.#handleError(error);
+    }
+  }
+
+  /** All tabs share one key, so a link that is opened in another tab can change this tab's role. */
+  async #fetchSession() {
+    try {
+      store.setSession(/** @type {Session} */ (await get("/v1/session")));
     } catch (error) {
       this.#handleError(error);
     }

@@ -28,9 +28,9 @@ export function capitalized(text) {
   return text.replace(/^(?!skep )[a-z](?=[a-z]*[:,]?( |$))/, (letter) => letter.toUpperCase());
 }
 
-/** A sort key that puts `web.2` before `web.10`. Digits inside a hash are not a number. @param {string} name */
+/** A sort key that puts `node2` before `node10`. A longer run of digits is taken for a hash. @param {string} name */
 function naturalKey(name) {
-  return name.replace(/(?<![0-9a-f])[0-9]+\b/g, (number) => number.padStart(12, "0"));
+  return name.replace(/(?<![0-9])[0-9]{1,4}(?![0-9a-z])/g, (number) => number.padStart(5, "0"));
 }
 
 /** @param {string} a @param {string} b */

@@ -64,7 +64,7 @@ function drawConnection() {
   const { online, session } = store;
   document.body.classList.toggle("offline", !online);
   byId("apply").hidden = !online || session.role === "viewer";
-  patch(byId("session"), `${session.name} (${session.role}) on ${session.hostname}`);
+  patch(byId("session"), `${session.name} (${session.role}) on ${session.hostname} · skep ${session.version}`);
   const label = h("span", { class: "wide-label" }, online ? "Live" : "Server unreachable. This data is ");
   const age = !online && since(store.currentAtSeconds, " old");
   patch(byId("connection"), online ? h("i", { class: "live-dot" }) : icon("needs-you"), h("span", null, label, age));

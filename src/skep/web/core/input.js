@@ -56,8 +56,9 @@ function onKey(event) {
 export function focusRow(step) {
   const rows = /** @type {HTMLElement[]} */ ([...byId("main").querySelectorAll(".row")]);
   if (step < 0) rows.reverse();
-  const current = rows.indexOf(/** @type {HTMLElement} */ (document.activeElement));
-  const next = rows.slice(current + 1).find((row) => row.checkVisibility());
+  const focused = document.activeElement?.closest("main *");
+  const side = step > 0 ? Node.DOCUMENT_POSITION_FOLLOWING : Node.DOCUMENT_POSITION_PRECEDING;
+  const next = rows.find((row) => (!focused || focused.compareDocumentPosition(row) & side) && row.checkVisibility());
   next?.focus({ preventScroll: true });
   next?.scrollIntoView({ block: "nearest" });
 }
@@ -112,7 +113,7 @@ function startTooltip(signal) {
 /** @param {EventTarget | null} target */
 function drawTooltip(target) {
   const tooltip = byId("tooltip");
-  const replica = replicaAt(target);
+  const replica = target instanceof Node && target.isConnected && replicaAt(target);
   tooltip.toggleAttribute("hidden", !replica);
   if (!replica) return;
   const node = store.nodes.get(replica.node);

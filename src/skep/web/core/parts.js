@@ -53,10 +53,16 @@ export function replicaAt(target) {
   return isSquare ? store.replicas.get(target.dataset.key ?? "") : undefined;
 }
 
+/** The replicas of each state that occurs, in the order of the legend. @param {ReplicaSummary[]} replicas */
+export function byState(replicas) {
+  const order = Object.keys(STATE_LABELS);
+  return [...Map.groupBy(replicas, (replica) => replica.state)].sort(([a], [b]) => order.indexOf(a) - order.indexOf(b));
+}
+
 /** `2 running, 1 dead`. @param {ReplicaSummary[]} replicas */
 export function describeReplicas(replicas) {
-  const byState = [...Map.groupBy(replicas, (replica) => replica.state)];
-  return byState.map(([state, { length }]) => `${length} ${STATE_LABELS[state]}`).join(", ") || "no replicas";
+  const counts = byState(replicas).map(([state, { length }]) => `${length} ${STATE_LABELS[state]}`);
+  return counts.join(", ") || "no replicas";
 }
 
 /** `5/6` for a workload, stack or group, or `?/6` if its cluster cannot be read. @param {string} kind @param {string} id */

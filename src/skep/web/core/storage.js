@@ -20,3 +20,8 @@ export function save(name, value) {
     unsaved.set(name, value);
   }
 }
+
+/** Handle a value that another tab saves. @param {string} name @param {() => void} listener @param {AbortSignal} [signal] */
+export function onSaved(name, listener, signal) {
+  addEventListener("storage", ({ key }) => key === `skep.${name}` && listener(), { signal });
+}

@@ -36,6 +36,10 @@ class Index {
     return this.#sets.get(key)?.size ?? 0;
   }
 
+  keys() {
+    return [...this.#sets.keys()];
+  }
+
   /** @param {string} key @param {T} item */
   add(key, item) {
     const items = this.#sets.get(key);
@@ -101,6 +105,11 @@ class Store {
     return sortedBy(this.replicasByNode.get(node), (replica) => replica.id);
   }
 
+  /** The replicas that have no node, or one that is not listed. */
+  unplacedReplicas() {
+    return this.replicasByNode.keys().flatMap((node) => (this.nodes.has(node) ? [] : this.replicasByNode.get(node)));
+  }
+
   /** @param {string} stack */
   servicesOf(stack) {
     const services = [...this.services.values()].filter((service) => service.stack === stack);
@@ -154,10 +163,26 @@ class Store {
     this.#notify();
   }
 
-  /** @param {Event[]} events @param {Event[]} [earlier] The events to keep. */
-  addEvents(events, earlier = this.events) {
-    this.events = [...earlier, ...events].slice(-EVENTS_KEPT);
-    this.#change.events.push(...events);
+  /** @param {Session} session */
+  setSession(session) {
+    if (JSON.stringify(session) === JSON.stringify(this.session)) return;
+    this.session = session;
+    this.#change.all = true;
+    this.#notify();
+  }
+
+  /** @param {Event} event */
+  addEvent(event) {
+    this.events = [...this.events, event].slice(-EVENTS_KEPT);
+    this.#change.events.push(event);
+    this.#notify();
+  }
+
+  /** @param {Event[]} events */
+  setEvents(events) {
+    this.#change.all ||= this.events.length > 0 && events.length === 0;
+    this.events = events.slice(-EVENTS_KEPT);
+    this.#change.events.push(...this.events);
     this.#notify();
   }
 
@@ -166,14 +191,38 @@ class Store {
     const { removed } = update;
     const change = this.#change;
     change.all ||= !removed || update.clusters.some(({ id, stale }) => stale !== this.isStale({ cluster: id }));
+    change.all ||= Boolean(removed?.clusters.some((id) => this.isStale({ cluster: id })));
+    const isRegrouped = this.#isRegrouped(update);
+    const newIds = this.#newNodeIds(update);
     merge(this.clusters, update.clusters, removed?.clusters, change.clusters);
     merge(this.groups, update.groups, removed?.groups, change.groups);
     merge(this.nodes, update.nodes, removed?.nodes, change.nodes);
     merge(this.services, update.services, removed?.services, change.services);
     this.#applyReplicas(update);
-    this.#applyProblems(update);
+    if (isRegrouped || update.problems.length || removed?.problems.length) this.#applyProblems(update, newIds);
     this.version = update.version;
     this.#notify();
+  }
+
+  /** Whether a stack may gain or lose a service, or a group a node. Their problems then move too. @param {Update} update */
+  #isRegrouped({ services, nodes, removed }) {
+    return (
+      !removed ||
+      removed.services.length + removed.nodes.length > 0 ||
+      services.some(({ id, stack }) => this.services.get(id)?.stack !== stack) ||
+      nodes.some(({ id, group }) => this.nodes.get(id)?.group !== group)
+    );
+  }
+
+  /** A machine gets a new ID when it joins the Swarm. Returns the new IDs by the old ones. @param {Update} update */
+  #newNodeIds({ nodes, removed }) {
+    const machines = (removed?.nodes ?? []).flatMap((id) => this.nodes.get(id) ?? []).filter(({ machine }) => machine);
+    return new Map(
+      machines.map((old) => [
+        old.id,
+        nodes.find((node) => node.group === old.group && node.machine === old.machine)?.id,
+      ]),
+    );
   }
 
   /** @param {Update} update */
@@ -211,17 +260,18 @@ class Store {
     this.#change.nodes.add(replica.node);
   }
 
-  /** @param {Update} update */
-  #applyProblems({ problems, removed, atSeconds }) {
+  /** @param {Update} update @param {Map<string, string | undefined>} newNodeIds */
+  #applyProblems({ problems, removed, atSeconds }, newNodeIds) {
     const ids = [...(removed?.problems ?? []), ...problems.map((problem) => problem.id)];
-    if (removed && !ids.length) return;
     const outdated = ids.flatMap((id) => this.problems.get(id) ?? []);
     merge(this.problems, problems, removed?.problems, this.#change.problems);
     const { services, nodes, groups } = this.#change;
     const changedByKind = new Map(Object.entries({ workload: services, node: nodes, group: groups }));
     for (const problem of [...outdated, ...problems]) {
       for (const { kind, id } of this.#subjectsOf(problem)) changedByKind.get(kind)?.add(id);
-      if (!this.problems.has(problem.id) && !this.isStale(problem)) this.#resolve(problem, atSeconds);
+      const newId = problem.kind === "node" && newNodeIds.get(problem.subject);
+      const persists = this.problems.has(newId ? `node/${newId}` : problem.id);
+      if (!persists && !this.isStale(problem)) this.#resolve(problem, atSeconds);
     }
     this.#problemsBySubject.clear();
     for (const problem of [...this.problems.values()].sort(byUrgency)) {

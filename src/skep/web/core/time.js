@@ -46,7 +46,8 @@ export function localTimes(text) {
 function remaining(at) {
   const seconds = Math.ceil(at - now());
   if (seconds <= 0) return "now";
-  return seconds < 3600 ? `in ${Math.floor(seconds / 60)}:${twoDigits(seconds % 60)}` : `at ${clock(at).slice(0, 5)}`;
+  if (seconds < 3600) return `in ${Math.floor(seconds / 60)}:${twoDigits(seconds % 60)}`;
+  return seconds < 24 * 3600 ? `at ${clock(at).slice(0, 5)}` : `in ${elapsed(seconds)}`;
 }
 
 /** The time that has passed: `12 min`. @param {number} at @param {string} [suffix] */
@@ -54,7 +55,7 @@ export function since(at, suffix = "") {
   return h("time", { "data-since": at, title: timestamp(at) }, elapsed(now() - at), suffix);
 }
 
-/** The time that remains: `in 1:18`, or `at 14:05` from an hour on. @param {number} at */
+/** The time that remains: `in 1:18`, `at 14:05` from an hour on, or `in 3 d` from a day on. @param {number} at */
 export function countdown(at) {
   return h("time", { class: "countdown", "data-until": at, title: timestamp(at) }, remaining(at));
 }

@@ -1,6 +1,7 @@
 // The view for many nodes: a list of stacks and services beside a tile for each node.
 
 import { h, patch } from "../../core/dom.js";
+import { sortedBy } from "../../core/format.js";
 import { store } from "../../core/store.js";
 import { squares } from "./placement.js";
 import { ServiceList } from "./service-list.js";
@@ -21,7 +22,8 @@ export class Fleet {
   draw(search, change) {
     this.#services.draw(search, change);
     this.#tiles.draw(search, change);
-    if (!change || change.nodes.has("")) patch(this.#unplaced, unplaced(search));
+    const mayDiffer = !change || this.#unplaced.firstChild || [...change.nodes].some((id) => !store.nodes.has(id));
+    if (mayDiffer) patch(this.#unplaced, unplaced(search));
   }
 
   close() {
@@ -31,7 +33,8 @@ export class Fleet {
 
 /** @param {Search} search */
 function unplaced(search) {
-  const replicas = store.replicasOn("").filter((replica) => search.hasReplica(replica));
+  const found = store.unplacedReplicas().filter((replica) => search.hasReplica(replica));
+  const replicas = found.length > UNPLACED_SQUARES ? found : sortedBy(found, (replica) => replica.id);
   const heading = h("h2", null, "Replicas without a node ", h("span", { class: "dim" }, replicas.length));
   return replicas.length > 0 && [heading, squares(replicas, UNPLACED_SQUARES, () => true)];
 }

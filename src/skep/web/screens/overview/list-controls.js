@@ -2,15 +2,23 @@
 
 import { h } from "../../core/dom.js";
 
+/** @type {Map<string, number>} By the name of the list. A list keeps its length when the user returns to it. */
+const limits = new Map();
+
 /** Shows the first items of a list, and a button for more. The cost of a redraw then does not grow with the list. */
 export class Excerpt {
-  #limit;
+  #name;
   #step;
   #redraw;
 
-  /** @param {number} step The number of items at first, and after each click. @param {() => void} redraw */
-  constructor(step, redraw) {
-    this.#limit = this.#step = step;
+  /**
+   * @param {string} name
+   * @param {number} step The number of items at first, and after each click.
+   * @param {() => void} redraw
+   */
+  constructor(name, step, redraw) {
+    this.#name = name;
+    this.#step = step;
     this.#redraw = redraw;
   }
 
@@ -20,13 +28,12 @@ export class Excerpt {
    * @param {(item: T) => unknown} [comesFirst] These items are selected first. The order stays the same.
    */
   of(all, comesFirst = () => false) {
-    if (all.length <= this.#limit) return { items: all, more: null };
-    const selected = new Set(
-      [...all.filter(comesFirst), ...all.filter((item) => !comesFirst(item))].slice(0, this.#limit),
-    );
-    const rest = all.length - this.#limit;
+    const limit = limits.get(this.#name) ?? this.#step;
+    if (all.length <= limit) return { items: all, more: null };
+    const selected = new Set([...all.filter(comesFirst), ...all.filter((item) => !comesFirst(item))].slice(0, limit));
+    const rest = all.length - limit;
     const onclick = () => {
-      this.#limit += this.#step;
+      limits.set(this.#name, limit + this.#step);
       this.#redraw();
     };
     const label = rest > this.#step ? `Show ${this.#step} more of ${rest}` : `Show ${rest} more`;

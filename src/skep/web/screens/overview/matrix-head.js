@@ -1,7 +1,7 @@
 // The head of the matrix: a column for each node, with its group, status, CPU and memory.
 
 import { h } from "../../core/dom.js";
-import { amount } from "../../core/format.js";
+import { amount, byName } from "../../core/format.js";
 import { link, nodeBadge, nodeStatus, readyCount } from "../../core/parts.js";
 import { RESOURCES, shareOf } from "../../core/resources.js";
 import { href } from "../../core/router.js";
@@ -35,15 +35,21 @@ export function matrixHead(nodes, hasUnplaced) {
   ];
 }
 
-/** Nodes that skep does not manage are grouped by their role. @param {NodeSummary[]} nodes */
+/** A title spans the adjacent nodes of a group. Nodes that skep does not manage are grouped by role. @param {NodeSummary[]} nodes */
 function groupTitles(nodes) {
-  const runs = Map.groupBy(nodes, ({ cluster, group, role }) => group || `${cluster}/${role}`);
-  return [...runs].map(([key, [{ cluster, group, role }, ...others]]) => {
+  const keys = nodes.map(({ cluster, group, role }) => group || `${cluster}/${role}`);
+  const starts = [...keys.keys()].filter((index) => keys[index] !== keys[index - 1]);
+  return starts.map((start, index) => {
+    const { cluster, group, role } = nodes[start];
     const plainTitle = [(store.clusters.size > 1 || !role) && cluster, role && `${role}s`].filter(Boolean).join(" ");
     const title = group
       ? h("a", { href: href("group", group) }, h("span", null, group), " ", readyCount("group", group))
       : plainTitle || "nodes";
-    return h("th", { key, scope: "colgroup", colspan: others.length + 1 }, title);
+    return h(
+      "th",
+      { key: keys[start], scope: "colgroup", colspan: (starts[index + 1] ?? nodes.length) - start },
+      title,
+    );
   });
 }
 
@@ -111,7 +117,7 @@ export function emptyGroups() {
   const used = new Set(Array.from(store.nodes.values(), (node) => node.group));
   const links = [...store.groups.keys()]
     .filter((id) => !used.has(id))
-    .sort()
+    .sort(byName)
     .map((id) => [" ", link("group", id)]);
   return (
     links.length > 0 && h("p", { key: "empty-groups", class: "empty-groups dim" }, "Groups without machines:", links)

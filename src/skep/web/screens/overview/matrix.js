@@ -34,7 +34,7 @@ export class Matrix {
   #sorted = [];
   /** @type {Map<string, HTMLElement>} */
   #rows = new Map();
-  #excerpt = new Excerpt(ROWS_AT_ONCE, () => this.draw(this.#search));
+  #excerpt = new Excerpt("matrix", ROWS_AT_ONCE, () => this.draw(this.#search));
   #resizes = new ResizeObserver(() => requestAnimationFrame(() => this.#fit()));
 
   constructor() {
@@ -63,7 +63,7 @@ export class Matrix {
         this.#drawRow(row, service);
       this.#rows.set(service.id, row);
     }
-    patch(this.#head, matrixHead(this.#nodes, store.replicasByNode.count("") > 0));
+    patch(this.#head, matrixHead(this.#nodes, store.unplacedReplicas().length > 0));
     const caption = h("caption", { class: "sr-only" }, "Services, and their replicas on each node");
     patch(this.#table, caption, this.#columns, this.#head, this.#bodies(items));
     patch(this.#footer, more, emptyGroups());

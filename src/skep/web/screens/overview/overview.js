@@ -1,7 +1,7 @@
 // The first screen: the verdict, the problems, the replicas on each node, and the latest events.
 
 import { mayChange } from "../../actions/target.js";
-import { h, patch } from "../../core/dom.js";
+import { h, keep, patch } from "../../core/dom.js";
 import { findField, focusRow } from "../../core/input.js";
 import { STATE_LABELS, stateSquare } from "../../core/parts.js";
 import { store } from "../../core/store.js";
@@ -51,20 +51,22 @@ class OverviewScreen {
 
   /** @param {Change} [change] Without it, everything is drawn. */
   draw(change) {
-    const search = new Search(findField.value);
     if (!change || change.events.length) patch(this.#events, recentEvents());
     if (change && !hasItems(change)) return;
+    const search = new Search(findField.value);
+    // Any change can add or remove search results.
+    const changedParts = search.isActive ? undefined : change;
     patch(this.#summary, summary());
-    this.#problems.draw(search, change);
+    this.#problems.draw(search, changedParts);
     patch(this.#notice, notice(search));
     this.#placement.hidden = store.nodes.size + store.services.size + store.groups.size === 0 || search.hasNoResults;
     this.#placement.style.setProperty("--nodes", String(store.nodes.size));
     const View = store.nodes.size > MATRIX_NODES_MAX ? Fleet : Matrix;
-    if (this.#view instanceof View) return this.#view.draw(search, search.isActive ? undefined : change);
+    if (this.#view instanceof View) return this.#view.draw(search, changedParts);
     this.#view?.close();
     this.#view = new View();
     this.#view.draw(search);
-    this.#placement.replaceChildren(this.#view.element, legend());
+    patch(this.#placement, keep(this.#view.element), legend());
   }
 }
 

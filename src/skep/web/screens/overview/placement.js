@@ -2,7 +2,7 @@
 
 import { h } from "../../core/dom.js";
 import { sortedBy } from "../../core/format.js";
-import { describeReplicas, replicaSquare, stateSquare } from "../../core/parts.js";
+import { byState, describeReplicas, replicaSquare, stateSquare } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 
 /** @import { NodeSummary, ReplicaSummary, ServiceSummary } from '../../core/schema.js' */
@@ -20,7 +20,7 @@ export function sortedNodes() {
 /** @param {NodeSummary} node */
 function nodeOrder({ cluster, role, group, name, id }) {
   const isManager = (store.groups.get(group)?.role ?? role) === "manager";
-  return [cluster || "~", isManager ? "a" : "b", group, name, id].join(" ");
+  return [cluster || "~", isManager ? "a" : "b", group || ` ${role}`, name, id].join(" ");
 }
 
 /** The machines of a group differ only in the end of their names, so a long name loses its start. @param {NodeSummary} node */
@@ -47,7 +47,7 @@ export function squares(replicas, limit, isLit) {
   };
   const content =
     replicas.length > limit
-      ? [...Map.groupBy(replicas, (replica) => replica.state)].map(([state, some]) =>
+      ? byState(replicas).map(([state, some]) =>
           faded(h("span", { key: state, class: "tally" }, stateSquare(state), some.length), some),
         )
       : replicas.map((replica) => faded(replicaSquare(replica), [replica]));

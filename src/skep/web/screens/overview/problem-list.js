@@ -19,7 +19,7 @@ export class ProblemList {
   #shown = [];
   #redraw = () => this.draw(this.#search);
   #isInUse = watchUse(this.element, this.#redraw);
-  #groups = ATTENTIONS.map((attention) => ({ attention, excerpt: new Excerpt(ROWS_AT_ONCE, this.#redraw) }));
+  #groups = ATTENTIONS.map((attention) => ({ attention, excerpt: new Excerpt(attention, ROWS_AT_ONCE, this.#redraw) }));
 
   /** @param {Search} search @param {Change} [change] */
   draw(search, change) {
@@ -41,8 +41,9 @@ export class ProblemList {
   }
 }
 
-/** A row also shows the counts of its subject and of the services that it explains. @param {ListedProblem} problem @param {Change} change */
-function hasChangedParts({ kind, subject, services }, change) {
-  if (kind === "stack") return change.services.size > 0;
+/** A row also shows the counts of its subject and services, and links to nodes. @param {ListedProblem} problem @param {Change} change */
+function hasChangedParts({ kind, subject, services, nodes }, change) {
+  if (kind === "stack" && change.services.size) return true;
+  if ([subject, ...nodes].some((id) => change.nodes.has(id))) return true;
   return change.groups.has(subject) || [subject, ...services].some((id) => change.services.has(id));
 }

@@ -64,7 +64,7 @@ export class Search {
   hasReplica({ id, service, node }) {
     if (!this.isActive) return true;
     const text = this.#nodeTexts.get(node) ?? "";
-    return this.#missingWords.get(service)?.every((word) => text.includes(word) || word === id) ?? false;
+    return this.#missingWords.get(service)?.every((word) => text.includes(word) || word === id.toLowerCase()) ?? false;
   }
 
   /** @param {ProblemView} problem */

@@ -1,6 +1,7 @@
 // The groups, stacks and services beside the tiles, each with its count.
 
 import { h, patch } from "../../core/dom.js";
+import { byName } from "../../core/format.js";
 import { link, readyCount } from "../../core/parts.js";
 import { href } from "../../core/router.js";
 import { store } from "../../core/store.js";
@@ -9,7 +10,7 @@ import { isNotable, sortedServices } from "./placement.js";
 import { Search } from "./search.js";
 
 /** @import { Child } from '../../core/dom.js' */
-/** @import { ReplicaSummary } from '../../core/schema.js' */
+/** @import { ReplicaSummary, ServiceSummary } from '../../core/schema.js' */
 /** @import { Change } from '../../core/store.js' */
 
 const ROWS_AT_ONCE = 40;
@@ -18,10 +19,13 @@ export class ServiceList {
   element = h("div", { class: "service-list" });
   #search = new Search("");
   #redraw = () => this.draw(this.#search);
-  #excerpts = { stacks: new Excerpt(ROWS_AT_ONCE, this.#redraw), services: new Excerpt(ROWS_AT_ONCE, this.#redraw) };
+  #excerpts = {
+    stacks: new Excerpt("stacks", ROWS_AT_ONCE, this.#redraw),
+    services: new Excerpt("services", ROWS_AT_ONCE, this.#redraw),
+  };
   /** @type {Map<string, HTMLElement>} The places of the counts, by `KIND/ID`. */
   #counts = new Map();
-  /** @type {Map<string, string>} The stack of each service. */
+  /** @type {Map<string, string | undefined>} The place of each service. */
   #listed = new Map();
 
   /** @param {(isPointedAt: ((replica: ReplicaSummary) => boolean) | null) => void} onPoint */
@@ -54,7 +58,7 @@ export class ServiceList {
 
   /** @param {string} id */
   #hasMoved(id) {
-    return this.#listed.get(id) !== store.services.get(id)?.stack;
+    return this.#listed.get(id) !== placeOf(store.services.get(id));
   }
 
   /** @param {string} kind @param {string} id */
@@ -75,7 +79,7 @@ export class ServiceList {
     );
     patch(
       this.element,
-      list("Groups", "group", [...store.groups.keys()].sort()),
+      list("Groups", "group", [...store.groups.keys()].sort(byName)),
       list("Stacks", "stack", stacks.items, stacks.more),
       list(
         this.#search.isActive ? "Services" : "Workloads",
@@ -84,12 +88,17 @@ export class ServiceList {
         services.more,
       ),
     );
-    this.#listed = new Map(all.map(({ id, stack }) => [id, stack]));
+    this.#listed = new Map(all.map((service) => [service.id, placeOf(service)]));
     const rows = this.element.querySelectorAll("li");
     this.#counts = new Map(
       Array.from(rows, (row) => [row.dataset.key ?? "", /** @type {HTMLElement} */ (row.lastChild)]),
     );
   }
+}
+
+/** The stack of a service. Notable workloads come first in an excerpt. @param {ServiceSummary | undefined} service */
+function placeOf(service) {
+  return service && (service.stack || (isNotable(service) ? "/notable" : ""));
 }
 
 /** @param {string} title @param {string} kind @param {string[]} ids @param {Child} [more] */

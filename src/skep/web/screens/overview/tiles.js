@@ -16,6 +16,8 @@ import { Search } from "./search.js";
 /** The same as in overview.css. */
 const SQUARES_IN_LINE = 12;
 const SQUARES_IN_TILE = 8 * SQUARES_IN_LINE;
+/** The counts that replace too many squares are as high as this many lines of squares. */
+const TALLY_LINES = 4;
 /** These are drawn at once, so that the first frame is complete. */
 const FIRST_TILES = 100;
 
@@ -36,12 +38,21 @@ export class Tiles {
   /** @param {Search} search @param {Change} [change] Without it, every tile is drawn. */
   draw(search, change) {
     this.#search = search;
-    const changed = [...(change?.nodes ?? this.#tiles.keys())];
-    const isResorted = !change || changed.some((id) => hasNewPlace(this.#tiles.get(id)?.node, store.nodes.get(id)));
+    const changed = change ? [...change.nodes, ...this.#withBadge(change.groups)] : [...this.#tiles.keys()];
+    const isResorted =
+      !change ||
+      change.groups.size > 0 ||
+      changed.some((id) => hasNewPlace(this.#tiles.get(id)?.node, store.nodes.get(id)));
     if (isResorted) this.#listNodes();
     const tiles = changed.flatMap((id) => this.#tiles.get(id) ?? []);
     for (const tile of tiles) this.#update(tile);
     if (isResorted || tiles.some((tile) => tile.isNotable !== isNotable(tile.node))) this.#arrange();
+  }
+
+  /** The nodes whose badge may take its colour from one of these groups. @param {Set<string>} groups */
+  #withBadge(groups) {
+    const nodes = groups.size ? [...store.nodes.values()] : [];
+    return nodes.filter((node) => groups.has(node.group) && nodeStatus(node)).map(({ id }) => id);
   }
 
   /** Fade all other replicas. @param {((replica: ReplicaSummary) => boolean) | null} isPointedAt */
@@ -75,7 +86,7 @@ export class Tiles {
     tile.node = store.nodes.get(tile.node.id) ?? tile.node;
     tile.isCurrent = false;
     const count = store.replicasByNode.count(tile.node.id);
-    const lines = count > SQUARES_IN_TILE ? 2 : Math.ceil(count / SQUARES_IN_LINE);
+    const lines = count > SQUARES_IN_TILE ? TALLY_LINES : Math.ceil(count / SQUARES_IN_LINE);
     tile.element.style.setProperty("--lines", String(lines));
     if (tile.isNear || name !== tile.node.name) this.#fill(tile);
   }
@@ -114,7 +125,7 @@ export class Tiles {
 
 /** @param {NodeSummary | undefined} before @param {NodeSummary | undefined} after */
 function hasNewPlace(before, after) {
-  return /** @type {const} */ (["id", "name", "cluster", "group", "role"]).some(
+  return /** @type {const} */ (["id", "name", "cluster", "group", "role", "state"]).some(
     (key) => before?.[key] !== after?.[key],
   );
 }
@@ -139,7 +150,11 @@ function tileList(title, tiles) {
 function nameLink(node) {
   const { id, name, role, leader } = node;
   const title = [name, leader ? "leader" : role].filter(Boolean).join(", ");
-  return h("a", { class: `row ${nameClass(node)} ${leader ? "leader" : ""}`, href: href("node", id), title }, name);
+  return h(
+    "a",
+    { class: `row ${nameClass(node)} ${leader ? "leader" : ""}`, href: href("node", id), title },
+    h("span", null, name),
+  );
 }
 
 /** A bar for each resource: its use, or else its reservations. @param {NodeSummary} node */
