@@ -81,6 +81,18 @@ def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) ->
     assert_fits_and_is_accessible(page)
 
 
+def test_long_names_and_errors_fit_a_phone(open_overview: Open) -> None:
+    name = "x" * 63
+    page, site = open_overview(replace(SMALL, problems=(replace(PROBLEMS[0], name=name, error=name * 50),)))
+    page.set_viewport_size(PHONE)
+    site.update(services=changed(SMALL.services, "web", stack=name))
+    site.update(clusters=[replace(SMALL.clusters[0], id=name, managers_may_fail=0)])
+    expect(page.locator(".totals")).to_contain_text(name)
+    expect(page.locator(".matrix")).to_contain_class("tight")
+    assert page.evaluate("document.documentElement.scrollWidth") == PHONE["width"]
+    assert page.locator(".problem").evaluate("(row) => row.offsetHeight") < PHONE["height"] / 2
+
+
 def test_a_change_touches_only_its_elements_and_keeps_the_focus(open_overview: Open) -> None:
     page, site = open_overview(SMALL)
     row(page, "web").get_by_role("link").focus()

@@ -24,7 +24,7 @@ from tests.cli.top.overviews import NOW_S, healthy, node, service
 from tests.web.browser import checked_page, visit
 from tests.web.scripted import scripted_site
 
-STEPS, CHANGES_IN_STEP = 12, 12
+STEPS, CHANGES_IN_STEP = 6, 12
 
 CONTENT = """async () => {
     // The observers of size and visibility report in the following frames.

@@ -79,7 +79,7 @@ function cause(problem) {
     "div",
     { class: "problem-cause" },
     h("p", null, capitalized(localTimes(problem.cause)), places),
-    problem.error && h("code", null, problem.error),
+    problem.error && h("code", { title: problem.error }, problem.error),
     affected && h("p", null, affected),
     problem.kind === "workload" && problem.reason === "Updating" && rolloutProgress(problem.subject),
   );

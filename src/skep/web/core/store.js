@@ -192,7 +192,10 @@ class Store {
     const change = this.#change;
     change.all ||= !removed || update.clusters.some(({ id, stale }) => stale !== this.isStale({ cluster: id }));
     change.all ||= Boolean(removed?.clusters.some((id) => this.isStale({ cluster: id })));
-    const isRegrouped = this.#isRegrouped(update);
+    const resizedGroups = this.#resizedGroups(update);
+    for (const id of resizedGroups) change.groups.add(id);
+    // Stacks and groups inherit the problems of their members.
+    const isRegrouped = !removed || resizedGroups.length > 0 || this.#changesStacks(update);
     const newIds = this.#newNodeIds(update);
     merge(this.clusters, update.clusters, removed?.clusters, change.clusters);
     merge(this.groups, update.groups, removed?.groups, change.groups);
@@ -204,14 +207,18 @@ class Store {
     this.#notify();
   }
 
-  /** Whether a stack may gain or lose a service, or a group a node. Their problems then move too. @param {Update} update */
-  #isRegrouped({ services, nodes, removed }) {
+  /** Whether a stack gains or loses a service. @param {Update} update */
+  #changesStacks({ services, removed }) {
     return (
-      !removed ||
-      removed.services.length + removed.nodes.length > 0 ||
-      services.some(({ id, stack }) => this.services.get(id)?.stack !== stack) ||
-      nodes.some(({ id, group }) => this.nodes.get(id)?.group !== group)
+      Boolean(removed?.services.length) || services.some(({ id, stack }) => this.services.get(id)?.stack !== stack)
     );
+  }
+
+  /** The groups that gain or lose a node. @param {Update} update */
+  #resizedGroups({ nodes, removed }) {
+    const moved = nodes.filter(({ id, group }) => this.nodes.get(id)?.group !== group);
+    const earlier = [...(removed?.nodes ?? []), ...moved.map(({ id }) => id)].flatMap((id) => this.nodes.get(id) ?? []);
+    return [...earlier, ...moved].map(({ group }) => group).filter(Boolean);
   }
 
   /** A machine gets a new ID when it joins the Swarm. Returns the new IDs by the old ones. @param {Update} update */

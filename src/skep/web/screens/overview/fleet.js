@@ -7,6 +7,7 @@ import { squares } from "./placement.js";
 import { ServiceList } from "./service-list.js";
 import { Tiles } from "./tiles.js";
 
+/** @import { ReplicaSummary } from '../../core/schema.js' */
 /** @import { Change } from '../../core/store.js' */
 /** @import { Search } from './search.js' */
 
@@ -16,14 +17,18 @@ export class Fleet {
   #tiles = new Tiles();
   #services = new ServiceList((isPointedAt) => this.#tiles.light(isPointedAt));
   #unplaced = h("div", { class: "unplaced" });
+  /** @type {Set<string>} */
+  #unlistedNodes = new Set();
   element = h("div", { class: "fleet" }, this.#services.element, h("div", null, this.#unplaced, this.#tiles.element));
 
   /** @param {Search} search @param {Change} [change] Without it, everything is drawn. */
   draw(search, change) {
     this.#services.draw(search, change);
     this.#tiles.draw(search, change);
-    const mayDiffer = !change || this.#unplaced.firstChild || [...change.nodes].some((id) => !store.nodes.has(id));
-    if (mayDiffer) patch(this.#unplaced, unplaced(search));
+    if (change && [...change.nodes].every((id) => store.nodes.has(id) && !this.#unlistedNodes.has(id))) return;
+    const replicas = store.unplacedReplicas();
+    this.#unlistedNodes = new Set(replicas.map(({ node }) => node));
+    patch(this.#unplaced, unplaced(replicas.filter((replica) => search.hasReplica(replica))));
   }
 
   close() {
@@ -31,9 +36,8 @@ export class Fleet {
   }
 }
 
-/** @param {Search} search */
-function unplaced(search) {
-  const found = store.unplacedReplicas().filter((replica) => search.hasReplica(replica));
+/** @param {ReplicaSummary[]} found */
+function unplaced(found) {
   const replicas = found.length > UNPLACED_SQUARES ? found : sortedBy(found, (replica) => replica.id);
   const heading = h("h2", null, "Replicas without a node ", h("span", { class: "dim" }, replicas.length));
   return replicas.length > 0 && [heading, squares(replicas, UNPLACED_SQUARES, () => true)];
