@@ -2,6 +2,7 @@
 
 import json
 import threading
+from collections.abc import Sequence
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler
 from pathlib import Path
@@ -9,7 +10,9 @@ from queue import Empty, SimpleQueue
 from socketserver import ThreadingUnixStreamServer
 from typing import Self
 
+from skep.api.events import BATCH
 from skep.model.overview import Overview, OverviewChange
+from skep.model.state import Event
 from tests.api.front_double import WORKLOAD
 from tests.cli.top.overviews import EVENTS, as_json
 
@@ -20,10 +23,14 @@ def message(overview: Overview) -> bytes:
 
 
 class ScriptedServer(ThreadingUnixStreamServer):
-    """Serves one client. It also has events and the workload `web`; it refuses all other paths."""
+    """Serves one client. It also has events and the workload `web`; it refuses all other paths.
 
-    def __init__(self, path: Path, overview: Overview) -> None:
+    Its stream of events stalls after the first batch, like that of a busy server.
+    """
+
+    def __init__(self, path: Path, overview: Overview, events: Sequence[Event] = EVENTS) -> None:
         super().__init__(str(path), _Handler)
+        self.events = events
         self.path, self.overview, self.snapshot = path, overview, message(overview)
         self.messages: SimpleQueue[bytes] = SimpleQueue()
         self.stopped = threading.Event()
@@ -59,9 +66,11 @@ class _Handler(BaseHTTPRequestHandler):
                     except Empty:
                         self._write(b": heartbeat\n\n")
             elif path == "/v1/events/stream":
-                events = EVENTS[int(self.path.partition("since=")[2]) :]
+                events = self.server.events[int(self.path.partition("since=")[2]) :][:BATCH]
                 self._start(200, "".join(f"data: {json.dumps(as_json(one))}\n\n" for one in events).encode())
                 self.server.stopped.wait()
+            elif path == "/v1/events":
+                self._start(200, json.dumps([as_json(one) for one in self.server.events]).encode())
             elif path in views:
                 self._start(200, json.dumps(as_json(views[path])).encode())
             else:

@@ -12,7 +12,7 @@ import pytest
 
 from tests.cli.shell import PROGRAM, Shell
 from tests.cli.terminal import DOWN, ENTER, ESC, Terminal
-from tests.cli.top.overviews import PROBLEMS, as_json, change, healthy, troubled
+from tests.cli.top.overviews import EVENTS, PROBLEMS, as_json, change, healthy, troubled
 from tests.cli.top.server import ScriptedServer, message
 
 
@@ -61,6 +61,16 @@ def test_the_screen_turns_grey_without_a_server_and_reconnects(top: Terminal, se
     with ScriptedServer(server.path, healthy()):
         top.expect("All 6 services")
         assert "Reconnecting" not in top.text
+
+
+def test_recent_events_start_with_the_newest_and_name_a_search(tmp_path: Path) -> None:
+    events = [replace(EVENTS[1], seq=seq, message=f"number {seq}.") for seq in range(1, 301)]
+    command = [*PROGRAM, "top", "--socket", tmp_path / "s"]
+    with ScriptedServer(tmp_path / "s", healthy(), events), Terminal(command, os.environ) as top:
+        top.expect("Recent events")
+        assert "number 300." in top.text
+        top.type("/checkout")
+        top.expect("Recent events that match 'checkout'")
 
 
 def test_errors_of_logs_and_shell_stay_until_a_key_is_pressed(top: Terminal) -> None:

@@ -105,9 +105,12 @@ class Feed:
         return item
 
     def _follow_events(self) -> None:
-        since = self._events[-1]["seq"] if self._events else 0
+        """Past events are loaded at once. A stream sends the oldest first, which would pass for the newest."""
         with suppress(Failure):  # the overview's thread reports outages
-            for kind, event in EventStream(self._client, f"/v1/events/stream?since={since}"):
+            past = self._client.get("/v1/events")
+            self._events = deque(map(sanitize, past), maxlen=EVENTS_KEPT)
+            self._notify()
+            for kind, event in EventStream(self._client, f"/v1/events/stream?since={past[-1]['seq'] if past else 0}"):
                 if kind == "gap":
                     self._events.clear()
                 else:

@@ -115,7 +115,7 @@ class OverviewPage(Page):
         if not (any(pane.rows for pane in self.panes) if self.query else state.overview.services):
             lines += self._nothing("Create groups and workloads with `skep apply -f FILE`.", width)
         if (room := height - len(lines) - 2) >= 2 and (events := _events(state, self.query)[:room]):
-            lines.append([(BOLD, "Recent events")])
+            lines.append([(BOLD, f"Recent events that match '{self.query}'" if self.query else "Recent events")])
             lines += [label + message for label, message in (event_parts(one, state.now_s) for one in events)]
         return lines
 
