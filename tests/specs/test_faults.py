@@ -284,6 +284,7 @@ BAD_WORKLOADS = [
     ),
 ]
 
+UNKNOWN_KIND = "is not a group (ID, Properties), a workload (Name, Image, Count) or a stack file (services)"
 UNREADABLE = [
     (
         "a: [",
@@ -293,9 +294,13 @@ UNREADABLE = [
         "- 5\n- {Foo: 1}",
         [
             "a.yaml:1: a document must be an object, not a number",
-            "a.yaml:2: is neither a group (ID, Properties) nor a workload (Name, Image, Count)",
+            f"a.yaml:2: {UNKNOWN_KIND}",
         ],
     ),
+    ("service:\n  web: {}", [f"a.yaml:1: {UNKNOWN_KIND}; did you mean `services` instead of `service`?"]),
+    ("name: shop\nServices: {}", [f"a.yaml:2: {UNKNOWN_KIND}; did you mean `services` instead of `Services`?"]),
+    ("secrets: {}", [f"a.yaml:1: {UNKNOWN_KIND}"]),
+    ("services: {}", ["a.yaml:1: is a stack file; deploy it with `skep stack deploy`"]),
     (
         "Name: w\nImage: !!str i\nCount: 012\n",
         [

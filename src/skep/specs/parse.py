@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
-from skep.model.errors import Fault, InvalidError
+from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.spec import Key, Kind, Spec
 from skep.specs.group import GroupDocument
 from skep.specs.json_reader import TEXT_MAX, Lines, Node, Reading, Shape, read_json
@@ -18,6 +18,7 @@ _STACK = '{"Kind":"stack",'
 """The start of a stack as `stack.request_text` writes it."""
 
 _FIELDS_BY_KIND = {"group": frozenset({"id", "properties"}), "workload": frozenset({"name", "image", "count"})}
+_UNKNOWN_KIND = "is not a group (ID, Properties), a workload (Name, Image, Count) or a stack file (services)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,9 +210,28 @@ def _kind(node: Node) -> tuple[str, Fault | None]:
             return said.node.string, None
         return "", Fault("must be group, workload or stack", "Kind", line=said.line)
     told = {kind: len(keys & fields.keys()) for kind, keys in _FIELDS_BY_KIND.items()}
+    # A Compose file may have a `name` too.
+    if sum(told.values()) == ("name" in fields) and (fault := _of_stack_file(node)):
+        return "", fault
     if told["group"] != told["workload"]:
         return max(told, key=lambda kind: told[kind]), None
-    return "", Fault("is neither a group (ID, Properties) nor a workload (Name, Image, Count)", line=node.line)
+    return "", Fault(_UNKNOWN_KIND, line=node.line)
+
+
+def _of_stack_file(node: Node) -> Fault | None:
+    """The fault of a document that has the key `services` of a stack file, or a misspelling of it."""
+    for item in (item for item in node.fields if item.node.shape is Shape.OBJECT):
+        if item.name == "services":
+            return Fault("is a stack file; deploy it with `skep stack deploy`", line=item.line)
+        if _is_like_services(item.name):
+            return Fault(f"{_UNKNOWN_KIND}; did you mean `services` instead of `{item.name}`?", line=item.line)
+    return None
+
+
+def _is_like_services(key: str) -> bool:
+    """Other keys of Compose files and workloads, such as `secrets`, must not pass for a misspelling."""
+    known = ("services", "secrets", *(one.replace("_", "") for one in WorkloadDocument.model_fields))
+    return did_you_mean(key, known) == did_you_mean("services", known)
 
 
 def _repeated(parsed: Sequence[ParsedSpec]) -> Iterator[Fault]:
