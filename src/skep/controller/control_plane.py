@@ -660,7 +660,8 @@ class ControlPlane:
         if document is None:
             return None
         listed = await self._view_cache.listed([document], self._world.clock.monotonic_s())
-        return ObjectState(document, await self._record(key), self._seen(key), listed.views[0])
+        stack = await self._catalog.get(Key(Kind.STACK, document.owner.stack)) if document.owner else None
+        return ObjectState(document, await self._record(key), self._seen(key), listed.views[0], stack)
 
     # --- Nodes
 

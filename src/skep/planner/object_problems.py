@@ -38,13 +38,26 @@ NO_STEP = Step()
 
 @dataclass(frozen=True, slots=True)
 class Shortfall:
-    """A replica or machine that is not running as it should. `origin` is the node on which it last ran."""
+    """A replica or machine that is not running as it should. `origin` is the node on which it last ran.
+
+    outdated: its `error` comes from an earlier release.
+    """
 
     name: str
     node: str = ""
     origin: str = ""
     step: Step = NO_STEP
     error: str = ""
+    outdated: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """A change of the template: its generation and wall time, and whether its rollout has completed."""
+
+    generation: int
+    at_s: float
+    complete: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +69,8 @@ class ObjectFacts:
     deadline: skep's response if the rollout makes no more progress.
     blocked: only a user can end its hold.
     stable: all members have been healthy for long enough to end a crash loop.
+    scaling: only its count has changed since it was last complete.
+    release: its newest release, if that has begun and a rollback would undo it.
     """
 
     view: KeyView
@@ -68,6 +83,8 @@ class ObjectFacts:
     blocked: bool = False
     stable: bool = False
     can_roll_back: bool = False
+    scaling: bool = False
+    release: Release | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,9 +156,17 @@ RULES = {
     "Removing": Rule(NEVER, "being deleted"),
     "Running": Rule(NEVER, "the job is running", command=_LOGS),
     "Repairing": Rule(WAITING_S, "{repair}"),
-    "Updating": Rule(NEVER, "rolling out generation {generation}", command="skep wait {kind}/{name}"),
+    "Updating": Rule(NEVER, "{change}", command="skep wait {kind}/{name}"),
 }
 """The reasons for a main problem. The first one that applies is taken, so causes come before their symptoms."""
+
+_CRASHING_RELEASE = Rule(
+    AT_ONCE,
+    "containers keep exiting since the release of generation {release}",
+    f"Read their output with `{_LOGS}`. Apply a corrected spec, or roll back.",
+    "skep {owner_kind} rollback {owner}",
+)
+"""Replaces the rule for CrashLooping if the newest release is the likely cause."""
 
 SIDE_RULES = {
     "Paused": Rule(
@@ -161,13 +186,18 @@ SIDE_RULES = {
 }
 """Problems that even a ready object can have. Their IDs end with the reason."""
 
+_OF_ANY_GENERATION = frozenset({"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone"})
+"""Reasons that do not judge a generation. The others are void from a change of the spec until its reconcile."""
+
 
 def object_problems(facts: ObjectFacts) -> tuple[ProblemView, ...]:
     """Return the object's problems, the main one first. `since_s` is 0 where only the caller can know it."""
     view = facts.view
     stated = {_reason(condition): condition for condition in view.conditions}
+    if view.observed_generation < view.generation:
+        stated = {reason: condition for reason, condition in stated.items() if reason in _OF_ANY_GENERATION}
     reason = _stack_reason(view, stated) if view.kind == Kind.STACK else _main_reason(facts, stated)
-    main = [_problem(facts, reason, RULES[reason], stated.get(reason))] if reason else []
+    main = [_problem(facts, reason, _rule(facts, reason, stated), stated.get(reason))] if reason else []
     return (*main, *(replace(p, id=f"{p.id}/{p.reason}", nodes=()) for p in _side_problems(facts, stated, reason)))
 
 
@@ -199,6 +229,15 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
     if not any(service.life == "failed" and service.health != "unknown" for service in view.members):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")
+
+
+def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
+    """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
+    if reason == "CrashLooping" and (release := facts.release):
+        after_s = stated[reason].since_s - release.at_s
+        if 0 <= after_s < (WAITING_S if release.complete else NEVER):
+            return _CRASHING_RELEASE
+    return RULES[reason]
 
 
 def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:
@@ -251,6 +290,7 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
     view = facts.view
     member = "machine" if view.kind == Kind.GROUP else "replica"
     short = listing([one.name for one in facts.shortfalls])
+    count = f"{view.desired} {member}{'' if view.desired == 1 else 's'}"
     return {
         "kind": view.kind,
         "name": view.name,
@@ -258,6 +298,8 @@ def _words(facts: ObjectFacts) -> dict[str, object]:
         "owner": view.stack or view.name,
         "image": view.image,
         "generation": view.generation,
+        "release": facts.release.generation if facts.release else view.generation,
+        "change": f"scaling to {count}" if facts.scaling else f"rolling out generation {view.generation}",
         "paused": view.paused,
         "member": member,
         "short": short or f"a {member}",
@@ -289,8 +331,11 @@ def _next_step(facts: ObjectFacts, reason: str) -> Step:
 def _error(facts: ObjectFacts, reason: str, condition: Condition | None) -> str:
     if reason == "RolloutFailed":
         return f"paused {facts.view.paused}"
+    if reason == "Pending":
+        return ""
     if condition is None or reason in ("Repairing", "Updating", "Removing", "Running"):
-        return next((one.error for one in facts.shortfalls if one.error), "")
+        current = (one for one in facts.shortfalls if not (one.outdated and reason == "Updating"))
+        return next((one.error for one in current if one.error), "")
     return next((note.detail for note in facts.notes if note.kind == reason), condition.message)
 
 

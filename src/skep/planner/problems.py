@@ -323,15 +323,18 @@ class Causes:
 
 
 def _recovering(problem: ProblemView, repair: ProblemView | None, step: Step) -> ProblemView:
-    """Describe a node whose failure is over, while its replicas or its group are still recovering."""
+    """Describe a node whose failure is over, while its replicas or its group are still recovering.
+
+    The cause names only the failure, because it is shown again once the problem is resolved.
+    """
     step = Step(repair.next, repair.next_at_s) if repair and repair.next else step
     return replace(
         problem,
         attention=Attention.UNDER_WAY,
         reason="NodeRecovering",
-        cause=f"{_PAST.get(problem.reason, 'node was down')}; recovering",
+        cause=_PAST.get(problem.reason, "node was down"),
         error="",
-        next=step.text,
+        next=step.text or "skep waits for the recovery to finish",
         next_at_s=step.at_s,
         then="",
         then_at_s=0.0,

@@ -4,6 +4,7 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from skep.controller.overview.releases import is_scaling, restored_by_rollback, undoable_release
 from skep.controller.overview.replicas import UP, ObjectState, ReplicaFacts, step_of, unplaced, wall_time_s
 from skep.controller.reconciler import LastReconcile, failure_response
 from skep.controller.replica_views import Now, outlook_of
@@ -19,7 +20,7 @@ from skep.model.overview import (
     ServiceSummary,
 )
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
-from skep.model.state import EVERYTHING, Life, Member
+from skep.model.state import EVERYTHING, ConditionType, Life, Member
 from skep.planner.members import LASTING_MAX_S, take
 from skep.planner.object_problems import NO_STEP, ObjectFacts, Shortfall, Step, object_problems
 from skep.planner.problems import Symptom
@@ -109,6 +110,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
     retries = [failure.retry_s for failure in record.ledger.failures if failure.retry_s > now.monotonic_s]
     unchanged_s = seen.rested_s + now.monotonic_s - seen.at_s if seen else 0.0
     is_homeless = document.key.kind is not Kind.GROUP and not has_cluster
+    is_crashing = any(condition.type is ConditionType.CRASH_LOOPING for condition in state.view.conditions)
     return ObjectFacts(
         view=state.view,
         notes=seen.plan.notes if seen else (),
@@ -120,7 +122,9 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         blocked=(is_homeless and (seen is not None or document.key.kind is Kind.STACK))
         or bool(seen and (seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator))),
         stable=bool(seen and all(m.well_s + unchanged_s >= LASTING_MAX_S for m in seen.observed.members if m.healthy)),
-        can_roll_back=0 < record.settled < document.generation,
+        can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
+        scaling=is_scaling(state),
+        release=undoable_release(state) if is_crashing else None,
     )
 
 
@@ -163,6 +167,8 @@ def _shortfalls(replicas: Sequence[ReplicaFacts], before: ObjectSummary) -> tupl
     origins = {replica.id: replica.node for replica in before.replicas if replica.state in UP}
     origins |= {one.name: one.origin for one in before.symptom.shortfalls} if before.symptom else {}
     return tuple(
-        Shortfall(r.summary.id, r.summary.node, origins.get(r.summary.id) or r.origin, r.step, r.summary.error)
+        Shortfall(
+            r.summary.id, r.summary.node, origins.get(r.summary.id) or r.origin, r.step, r.summary.error, r.outdated
+        )
         for r in short
     )

@@ -34,21 +34,23 @@ _RANK = {state: rank for rank, state in enumerate(ReplicaState)}
 
 @dataclass(frozen=True, slots=True)
 class ObjectState:
-    """Everything that the controller knows about an object."""
+    """Everything that the controller knows about an object. `stack` is the stack that owns it, if any."""
 
     document: SpecDocument
     record: Record
     seen: LastReconcile | None
     view: KeyView
+    stack: SpecDocument | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class ReplicaFacts:
-    """A replica, its next step, and the node of its previous task."""
+    """A replica, its next step, and the node of its previous task. `outdated`: its task is of an earlier release."""
 
     summary: ReplicaSummary
     step: Step = NO_STEP
     origin: str = ""
+    outdated: bool = False
 
 
 def wall_time_s(monotonic_s: float, now: Now) -> float:
@@ -69,7 +71,7 @@ def replicas_of(state: ObjectState, nodes: Mapping[str, NodeSummary], now: Now) 
         is_undone = any(m.rolled_back for m in seen.observed.members)
         lacks_release = (is_undone or not is_newest) and is_newer(state.document, state.record)
         template = None if lacks_release else seen.actuator.template
-        replicas = _SwarmReplicas(state.view, seen.actuator.workload.spec, template, nodes)
+        replicas = _SwarmReplicas(state.view, seen.actuator.workload.spec, template, nodes, is_newest)
         found = replicas.of(seen.actuator.tasks)
         return _with_unique_names(found) if replicas.spec.mode == "global" else found
     if seen is not None and isinstance(seen.actuator, ContainerActuator):
@@ -93,12 +95,16 @@ def unplaced(
 
 @dataclass(frozen=True, slots=True)
 class _SwarmReplicas:
-    """Derives replicas from tasks. `template` is that of the newest release, or None if the service lacks it."""
+    """Derives replicas from tasks. `template` is that of the newest release, or None if the service lacks it.
+
+    is_newest: the service has been updated to the newest spec.
+    """
 
     view: KeyView
     spec: WorkloadSpec
     template: str | None
     nodes: Mapping[str, NodeSummary]
+    is_newest: bool
 
     def of(self, tasks: Sequence[Task]) -> Iterator[ReplicaFacts]:
         """A replica without a live task is included only while the count is short. Others were scaled down."""
@@ -129,7 +135,8 @@ class _SwarmReplicas:
         origin = node_id(view.cluster, earlier[-1].node_id) if earlier else ""
         delay_s = self.spec.restart.delay_s
         step = _task_step(name, task, failed, RESTART_DELAY_S if delay_s is None else delay_s)
-        return ReplicaFacts(replace(summary, next=step.text, next_at_s=step.at_s), step, origin)
+        outdated = not self.is_newest or task.template not in ("", self.template)
+        return ReplicaFacts(replace(summary, next=step.text, next_at_s=step.at_s), step, origin, outdated)
 
     def _state(self, task: Task, failed: Task | None) -> ReplicaState:
         """During the restart delay, a replica has the state of the task that `failed` just before."""
