@@ -2,6 +2,7 @@
 
 import hashlib
 import re
+from functools import cache
 from pathlib import Path
 
 from starlette.datastructures import Headers, MutableHeaders
@@ -77,9 +78,18 @@ def _file_response(scope: Scope) -> Response:
         return problem_response(404, Problem("the web page has no such file", "NotFound"))
     content, media_type = file
     headers = {"etag": f'"{hashlib.sha256(content).hexdigest()[:32]}"', "cache-control": "no-cache"}
+    if media_type == "text/html":
+        headers["link"] = _preloads()
     if headers["etag"] in Headers(scope=scope).get("if-none-match", ""):
         return Response(status_code=304, headers=headers)
     return Response(content, headers=headers, media_type=media_type)
+
+
+@cache
+def _preloads() -> str:
+    """Names the modules of the first screen. Otherwise a browser needs a round trip for each level of imports."""
+    files = [*DIRECTORY.glob("core/*.js"), *DIRECTORY.glob("screens/overview/*.js")]
+    return ", ".join(f"</web/{file.relative_to(DIRECTORY)}>; rel=modulepreload" for file in sorted(files))
 
 
 def _read(path: str) -> tuple[bytes, str] | None:

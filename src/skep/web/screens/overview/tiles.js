@@ -1,6 +1,6 @@
 // A tile for each node, the notable ones first. Only tiles near the viewport have their replicas drawn.
 
-import { h, keep, patch } from "../../core/dom.js";
+import { h, patch } from "../../core/dom.js";
 import { nodeBadge, nodeStatus } from "../../core/parts.js";
 import { RESOURCES, shareOf } from "../../core/resources.js";
 import { href } from "../../core/router.js";
@@ -8,18 +8,21 @@ import { store } from "../../core/store.js";
 import { watchUse } from "./list-controls.js";
 import { nameClass, sortedNodes, squares } from "./placement.js";
 import { Search } from "./search.js";
+import { fitHeight, TileGrid } from "./tile-grid.js";
 
 /** @import { NodeSummary, ReplicaSummary } from '../../core/schema.js' */
 /** @import { Change } from '../../core/store.js' */
-/** @typedef {{element: HTMLElement, node: NodeSummary, isNotable: boolean, isNear: boolean, isCurrent: boolean}} Tile */
+/** @import { Placed } from './tile-grid.js' */
+/** @typedef {Placed & {node: NodeSummary, isNotable: boolean, isCurrent: boolean}} Tile */
 
 /** The same as in overview.css. */
 const SQUARES_IN_LINE = 12;
 const SQUARES_IN_TILE = 8 * SQUARES_IN_LINE;
 /** The counts that replace too many squares are as high as this many lines of squares. */
 const TALLY_LINES = 4;
-/** These are drawn at once, so that the first frame is complete. */
-const FIRST_TILES = 100;
+/** Estimates for the first frame: the pixels beside the tiles on a wide screen, and the height of a row. */
+const WIDTH_BESIDE = 296;
+const ROW_HEIGHT = 70;
 
 export class Tiles {
   element = h("div", { class: "tile-lists" });
@@ -29,10 +32,31 @@ export class Tiles {
   /** @type {Map<string, Tile>} In the order of the nodes. */
   #tiles = new Map();
   #isInUse = watchUse(this.element, () => this.#arrange());
-  #viewport = new IntersectionObserver((entries) => this.#onScroll(entries), { rootMargin: "400px" });
+  #width = innerWidth > 700 ? innerWidth - WIDTH_BESIDE : innerWidth;
+  #resizes = new ResizeObserver(([{ contentRect }]) => requestAnimationFrame(() => this.#resize(contentRect.width)));
+  #lists = ["Nodes to watch", "Healthy nodes"].map((title) => {
+    const [count, grid] = [h("span", { class: "dim" }), new TileGrid((/** @type {Tile} */ tile) => this.#fill(tile))];
+    return {
+      count,
+      grid,
+      element: this.element.appendChild(h("div", null, h("h2", null, title, " ", count), grid.element)),
+    };
+  });
+
+  constructor() {
+    this.#resizes.observe(this.element);
+  }
 
   close() {
-    this.#viewport.disconnect();
+    this.#resizes.disconnect();
+    for (const { grid } of this.#lists) grid.close();
+  }
+
+  /** @param {number} width */
+  #resize(width) {
+    if (!width || width === this.#width) return;
+    this.#width = width;
+    this.#arrange();
   }
 
   /** @param {Search} search @param {Change} [change] Without it, every tile is drawn. */
@@ -61,21 +85,19 @@ export class Tiles {
     this.#isPointedAt = isPointedAt;
     for (const tile of this.#tiles.values()) {
       tile.isCurrent = false;
-      if (tile.isNear) this.#fill(tile);
+      if (tile.row?.isNear) this.#fill(tile);
     }
   }
 
   #listNodes() {
     const earlier = this.#tiles;
     this.#tiles = new Map(sortedNodes().map((node) => [node.id, earlier.get(node.id) ?? this.#newTile(node)]));
-    for (const [id, { element }] of earlier) if (!this.#tiles.has(id)) this.#viewport.unobserve(element);
   }
 
   /** @param {NodeSummary} node */
   #newTile(node) {
-    const element = keep(h("li", { key: node.id, "data-href": href("node", node.id) }, nameLink(node)));
-    const tile = { element, node, isNotable: false, isNear: false, isCurrent: false };
-    this.#viewport.observe(element);
+    const element = h("div", { class: "tile", role: "listitem", "data-href": href("node", node.id) }, nameLink(node));
+    const tile = { element, node, lines: 0, isNotable: false, isCurrent: false };
     this.#update(tile);
     return tile;
   }
@@ -86,18 +108,9 @@ export class Tiles {
     tile.node = store.nodes.get(tile.node.id) ?? tile.node;
     tile.isCurrent = false;
     const count = store.replicasByNode.count(tile.node.id);
-    const lines = count > SQUARES_IN_TILE ? TALLY_LINES : Math.ceil(count / SQUARES_IN_LINE);
-    tile.element.style.setProperty("--lines", String(lines));
-    if (tile.isNear || name !== tile.node.name) this.#fill(tile);
-  }
-
-  /** @param {IntersectionObserverEntry[]} entries */
-  #onScroll(entries) {
-    for (const { target, isIntersecting } of entries) {
-      const tile = this.#tiles.get(target.getAttribute("data-key") ?? "");
-      if (tile) tile.isNear = isIntersecting;
-      if (tile?.isNear) this.#fill(tile);
-    }
+    tile.lines = count > SQUARES_IN_TILE ? TALLY_LINES : Math.ceil(count / SQUARES_IN_LINE);
+    if (tile.row) fitHeight(tile.row);
+    if (tile.row?.isNear || name !== tile.node.name) this.#fill(tile);
   }
 
   /** @param {Tile} tile */
@@ -118,8 +131,14 @@ export class Tiles {
     const notable = found.filter((tile) => tile.isNotable);
     notable.sort((a, b) => Number(a.node.state === "ready") - Number(b.node.state === "ready"));
     const healthy = found.filter((tile) => !tile.isNotable);
-    if (!this.element.isConnected) for (const tile of [...notable, ...healthy].slice(0, FIRST_TILES)) this.#fill(tile);
-    patch(this.element, tileList("Nodes to watch", notable), tileList("Healthy nodes", healthy));
+    const focused = document.activeElement;
+    for (const [index, tiles] of [notable, healthy].entries()) {
+      const { element, count, grid } = this.#lists[index];
+      element.hidden = tiles.length === 0;
+      count.textContent = String(tiles.length);
+      grid.show(tiles, this.#width, innerHeight / ROW_HEIGHT);
+    }
+    if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
   }
 }
 
@@ -133,17 +152,6 @@ function hasNewPlace(before, after) {
 /** @param {NodeSummary} node */
 function isNotable(node) {
   return nodeStatus(node) !== "" || store.unhealthyByNode.count(node.id) > 0;
-}
-
-/** @param {string} title @param {Tile[]} tiles */
-function tileList(title, tiles) {
-  const heading = h("h2", null, title, " ", h("span", { class: "dim" }, tiles.length));
-  const list = h(
-    "ul",
-    { class: "tiles" },
-    tiles.map((tile) => tile.element),
-  );
-  return tiles.length > 0 && h("div", { key: title }, heading, list);
 }
 
 /** @param {NodeSummary} node */
