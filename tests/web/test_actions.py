@@ -1,11 +1,13 @@
 """The buttons of the page in a real browser. Each shows its plan, and only that plan can be confirmed."""
 
 import re
+from collections.abc import Callable
 
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
 from skep.api.access import Role
+from skep.model.spec import Key, Kind
 from tests.web.browser import ConsoleErrors
 from tests.web.looks import assert_usable_in_all_looks
 from tests.web.site import WEB, Site
@@ -158,3 +160,22 @@ def test_an_unreachable_server_and_a_viewer_get_no_actions(
     assert [page.evaluate(refusal, f"/v1/workloads/web/{path}") for path in ("pause", "pause/plan")] == [403, 403]
     page.evaluate("location.hash = '#/apply'")
     expect(page.get_by_text("Viewers cannot make changes")).to_be_visible()
+
+
+def test_a_confirmed_command_continues_when_the_user_leaves(page: Page, site: Site) -> None:
+    def confirm_and_leave(label: str, meanwhile: Callable[[], object] = lambda: None) -> None:
+        page.goto(page.url.partition("#")[0] + "#/stack/shop")
+        dialog, held = plan_of(page, f"{label}…", "shop"), []
+        page.route("**/plan", lambda route: held.append(route), times=1)  # noqa: PLW0108 - needs a function
+        with page.expect_request("**/plan"):
+            button(dialog, f"{label} shop").click()
+        page.evaluate("location.hash = '#/'")
+        expect(page.locator("main.screen-overview")).to_be_visible()
+        meanwhile()
+        held[0].continue_()
+
+    site.open(page)
+    confirm_and_leave("Pause")
+    expect(page.locator("section.on-purpose")).to_contain_text("shop")
+    confirm_and_leave("Resume", lambda: site.call(site.core.resume, Key(Kind.STACK, "shop"), "ann"))
+    expect(page.get_by_role("alertdialog", name="Resume shop")).to_contain_text("nothing was changed")

@@ -62,7 +62,7 @@ def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) ->
     page, _ = open_overview(SMALL)
     expect(page.locator("h1")).to_have_text("3 of 10 services are not at their count")
     expect(page).to_have_title("(1) prod · skep")
-    expect(page.locator(".totals dd")).to_have_text(["34/37", "7/8", "3/3, 1 may fail"])
+    expect(page.locator(".totals dd")).to_have_text(["34/37", "7/8", "3/3, tolerates 1 failure"])
     expect(page.locator(".problems h2")).to_have_text(["Needs you", "Under way", "On purpose"])
     stuck, lost, drained = page.locator(".problem").all()
     for text in ("cannot pull its image", "manifest unknown", "for 1", "Pull again", "Then roll back in 1"):
@@ -167,7 +167,7 @@ def test_find_matches_services_images_and_nodes_together(open_overview: Open) ->
     expect(page.locator(".problem .row")).to_have_text(["checkout"])
     page.locator("#find").fill("app2 8.3.0")
     expect(page.locator(".matrix [data-href] .row")).to_have_text(["worker-3", "worker-4"])
-    for key in ("Enter", "j", "j", "k"):
+    for key in ("Enter", "j", "k"):
         page.keyboard.press(key)
     expect(row(page, "app2_worker-3").get_by_role("link")).to_be_focused()
     page.locator("#find").fill("nothing")
@@ -178,7 +178,7 @@ def test_find_matches_services_images_and_nodes_together(open_overview: Open) ->
 
 def test_many_nodes_get_tiles_with_the_notable_ones_first(open_overview: Open) -> None:
     page, site = open_overview(LARGE)
-    notable, last = page.locator(".tiles").first.locator("a"), page.locator(".tiles li").last
+    notable, last = page.locator(".tiles").first.locator("a"), page.locator(".tile").last
     expect(notable).to_have_text(["wkr-5", "wkr-1", "wkr-3", "wkr-10"])
     expect(page.locator(".unplaced").get_by_role("img")).to_have_accessible_name("1 waiting")
     expect(last.locator(".replica")).to_have_count(0)
@@ -188,7 +188,7 @@ def test_many_nodes_get_tiles_with_the_notable_ones_first(open_overview: Open) -
     assert page.evaluate("document.body.scrollHeight") == height
 
     page.locator(".service-list").get_by_role("link", name="postgres").hover()
-    expect(page.locator(".tiles li:has(.faded) .replica:not(.faded)")).to_have_attribute("data-key", "postgres.1")
+    expect(page.locator(".tile:has(.faded) .replica:not(.faded)")).to_have_attribute("data-key", "postgres.1")
     site.update(
         nodes=changed(LARGE.nodes, "wkr-397", state=NodeState.DOWN),
         replicas=changed(LARGE.replicas, "api.4", state=ReplicaState.RUNNING),
@@ -197,7 +197,7 @@ def test_many_nodes_get_tiles_with_the_notable_ones_first(open_overview: Open) -
     expect(notable).to_have_text(["wkr-5", "wkr-397", "wkr-3", "wkr-10"])
     expect(page.locator(".service-list [data-key='stack/app1'] .count")).to_have_text("249/250")
     page.locator("#find").fill("checkout")
-    expect(page.locator(".tiles li")).to_have_count(5)
+    expect(page.locator(".tile")).to_have_count(5)
     assert_fits_and_is_accessible(page)
 
     site.show(healthy())

@@ -2,7 +2,7 @@
 
 import { ApiError, get } from "../core/api.js";
 import { h, keep, patch } from "../core/dom.js";
-import { store } from "../core/store.js";
+import { isRoutine, store } from "../core/store.js";
 import { latestOnly } from "./latest-only.js";
 import { mayChange, pathOf, targetOf } from "./target.js";
 
@@ -151,7 +151,8 @@ function nodeCommands(id) {
 function buttons(target, commands) {
   const problems = store.problemsOf(target.kind, target.name);
   const available = new Set(commands.map((command) => ACTION_OF_COMMAND[command] ?? command));
-  if (problems.every(({ attention }) => attention === "on-purpose")) available.delete("retry");
+  if (problems.every(({ attention, reason }) => attention === "on-purpose" || isRoutine(reason)))
+    available.delete("retry");
   const problem = mainProblem(target);
   const remedy = problem && remedyOf(problem);
   const primary = isSame(remedy?.target, target) && remedy?.action;

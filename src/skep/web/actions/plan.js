@@ -1,6 +1,7 @@
 // Converts the server's plans of objects, stacks and drains to one form for display.
 
 import { counted } from "../core/format.js";
+import { store } from "../core/store.js";
 
 /** @import { DrainEffectView, EffectView, FieldView, NodeChangeView, PlanView } from "../core/schema.js" */
 /** @import { ServicePlanView, StackPlanView } from "../core/schema.js" */
@@ -62,13 +63,18 @@ function nounOf(what) {
   return what === "container" ? "replica" : what;
 }
 
+/** Tables name a machine after its node. @param {string} member */
+function nodeName(member) {
+  return [...store.nodes.values()].find((node) => node.machine === member)?.name ?? member;
+}
+
 /** @param {EffectView} view */
 function describeEffect({ effect, what, count, members }) {
   const subject = counted(count, nounOf(what));
   if (effect === "keep") return `${subject} left unchanged`;
   if (effect === "move") return `${subject} to replace where the node no longer fits`;
   if (effect === "resolve") return `${subject} to replace if the tag points to a new image`;
-  return `${subject} to ${effect}${members.length ? `: ${abbreviated(members).join(", ")}` : ""}`;
+  return `${subject} to ${effect}${members.length ? `: ${abbreviated(members).map(nodeName).join(", ")}` : ""}`;
 }
 
 /**

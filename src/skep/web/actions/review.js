@@ -137,7 +137,6 @@ export class Review {
     this.#draw();
     try {
       const current = proposal.dependsOnCluster ? await this.#options.propose(true) : proposal;
-      if (this.#signal.aborted) return;
       if (current && outline(current.plan) === outline(proposal.plan)) {
         await proposal.run(this.#why.value.trim());
         announce(`${proposal.label}: accepted`);
@@ -151,8 +150,22 @@ export class Review {
     } finally {
       this.#isRunning = false;
     }
-    this.#plan(0);
+    if (this.#signal.aborted) reportFailure(proposal.label, this.#failure);
+    else this.#plan(0);
   }
+}
+
+/**
+ * A confirmed command continues when the user leaves, so its failure needs a dialog of its own.
+ * @param {string} label
+ * @param {string} failure
+ */
+function reportFailure(label, failure) {
+  const close = h("button", { type: "button", onclick: () => dialog.close() }, "Close");
+  const props = { class: "plan-dialog", role: "alertdialog", "aria-label": label, onclose: () => dialog.remove() };
+  /** @type {HTMLDialogElement} */
+  const dialog = h("dialog", props, h("h2", null, label), caution(failure), h("div", { class: "plan-footer" }, close));
+  document.body.appendChild(dialog).showModal();
 }
 
 /**

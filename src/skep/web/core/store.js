@@ -358,6 +358,11 @@ export function isHealthy(replica) {
   return HEALTHY_STATES.has(replica.state);
 }
 
+/** Whether a problem with this reason is only the normal course of a change. @param {string} reason */
+export function isRoutine(reason) {
+  return ["Pending", "Updating", "Removing", "Running"].includes(reason);
+}
+
 /** Compare problems: most urgent first, then oldest first. @param {ProblemView} a @param {ProblemView} b */
 export function byUrgency(a, b) {
   const urgency = ATTENTIONS.indexOf(a.attention) - ATTENTIONS.indexOf(b.attention);

@@ -16,7 +16,7 @@ import { Search } from "./search.js";
 const ROWS_AT_ONCE = 150;
 const SQUARES_IN_CELL = 24;
 /** The widths in pixels of the columns that are not nodes, and of a node's column with long texts. */
-const FIXED_WIDTH = 390;
+const FIXED_WIDTH = 430;
 const LONG_COLUMN_WIDTH = 84;
 
 export class Matrix {
@@ -113,7 +113,7 @@ export class Matrix {
     const remark = services.some((service) => store.isStale(service))
       ? "state unknown"
       : [`${ready} of ${services.length}`, h("span", { class: "wide-label" }, " at their count")];
-    const name = stack ? link("stack", stack, { class: "row" }) : "Workloads";
+    const name = stack ? link("stack", stack, { class: this.#search.isActive ? null : "row" }) : "Workloads";
     const title = h("th", { scope: "rowgroup", colspan: 3 }, name, " ", h("span", { class: "dim" }, remark));
     const cells = this.#nodes.map((node) => h("td", { class: columnClass(node) }));
     return h("tr", { class: "stack-row" }, title, cells, h("td", null));
@@ -124,11 +124,13 @@ export class Matrix {
     const { id, image, previousImage } = service;
     const byNode = Map.groupBy(store.replicasOf(id), ({ node }) => (store.nodes.has(node) ? node : ""));
     const [before, after] = [previousImage, image].map(imageTag);
+    const tags = before && before !== after ? `${before} → ${after}` : after;
+    const name = image && `${/([^/:@]*)[^/]*$/.exec(image)?.[1]}:`;
     row.className = isNotable(service) ? "notable" : "";
     patch(
       row,
       h("th", { scope: "row" }, h("a", { class: "row", href: href("service", id), title: id }, nameInStack(service))),
-      h("td", { class: "image dim", title: image }, before && before !== after ? `${before} → ${after}` : after),
+      h("td", { class: "image dim cut-at-start", title: image }, h("span", null, name, tags)),
       h("td", { class: "num" }, readyCount("workload", id)),
       this.#nodes.map((node) => h("td", { class: columnClass(node) }, this.#cell(byNode.get(node.id)))),
       h("td", null, this.#cell(byNode.get(""))),

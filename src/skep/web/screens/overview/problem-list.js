@@ -4,7 +4,7 @@ import { problemButton } from "../../actions/buttons.js";
 import { h, patch } from "../../core/dom.js";
 import { ATTENTION_LABELS } from "../../core/parts.js";
 import { problemRow } from "../../core/problem.js";
-import { ATTENTIONS, byUrgency, store } from "../../core/store.js";
+import { ATTENTIONS, byUrgency, isRoutine, store } from "../../core/store.js";
 import { Excerpt, watchUse } from "./list-controls.js";
 import { Search } from "./search.js";
 
@@ -24,9 +24,14 @@ export class ProblemList {
   /** @param {Search} search @param {Change} [change] */
   draw(search, change) {
     if (change && !change.problems.size && !this.#shown.some((problem) => hasChangedParts(problem, change))) return;
-    const held = this.#isInUse() ? this.#shown.filter((problem) => problem.resolvedSeconds) : [];
-    const byId = new Map([...held, ...store.resolved.values(), ...store.problems.values()].map((one) => [one.id, one]));
+    const isInUse = this.#isInUse();
+    const held = isInUse ? this.#shown.filter((problem) => problem.resolvedSeconds) : [];
+    const shownIds = new Set(isInUse ? this.#shown.map(({ id }) => id) : []);
+    const resolved = [...store.resolved.values()].filter(({ id, reason }) => !isRoutine(reason) || shownIds.has(id));
+    const byId = new Map([...held, ...resolved, ...store.problems.values()].map((one) => [one.id, one]));
     const problems = [...byId.values()].filter((problem) => search.hasProblem(problem)).sort(byUrgency);
+    if (!isInUse) problems.sort((a, b) => Number(store.problems.has(b.id)) - Number(store.problems.has(a.id)));
+    else problems.sort(inOrderOf(this.#shown));
     this.#search = search;
     this.#shown = [];
     const sections = this.#groups.map(({ attention, excerpt }) => {
@@ -46,4 +51,11 @@ function hasChangedParts({ kind, subject, services, nodes }, change) {
   if (kind === "stack" && change.services.size) return true;
   if ([subject, ...nodes].some((id) => change.nodes.has(id))) return true;
   return change.groups.has(subject) || [subject, ...services].some((id) => change.services.has(id));
+}
+
+/** Rows keep their places, and new ones follow them. @param {ListedProblem[]} shown */
+function inOrderOf(shown) {
+  const places = new Map(shown.map(({ id }, index) => [id, index]));
+  /** @type {(a: ListedProblem, b: ListedProblem) => number} */
+  return (a, b) => (places.get(a.id) ?? shown.length) - (places.get(b.id) ?? shown.length);
 }

@@ -62,6 +62,7 @@ function raftTotal() {
   if (!weakest) return null;
   const reachable = sum(swarms, (swarm) => swarm.managersReachable);
   const members = sum(swarms, (swarm) => swarm.managers);
+  const tolerance = `tolerates ${weakest.managersMayFail ? counted(weakest.managersMayFail, "failure") : "no failure"}`;
   const where = swarms.length > 1 ? ` in ${weakest.id}` : "";
-  return total("Managers", reachable, members, `${weakest.managersMayFail || "none"} may fail${where}`);
+  return total("Managers", reachable, members, `${tolerance}${where}`);
 }
