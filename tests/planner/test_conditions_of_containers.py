@@ -195,7 +195,9 @@ def test_a_new_try_is_no_failure_any_more() -> None:
         ("what its spec asks for", 20.0, [5.0], "", 15.0),
         ("one before it has ended", 2.0, [2.0], "failed start 1 1 90 m0", 2.0),
         ("so have many", 2.0, [2.0], "failed start 1 900 90 m0", 28.0),
-        ("its spec asks for no time", 0.0, [0.0], "failed start 1 9 90 m0", 0.0),
+        ("two exits are a crash loop", 2.0, [10.0], "failed start 1 2 90 m0", 20.0),
+        ("its spec asks for no time", 0.0, [0.0], "failed start 1 1 90 m0", 0.0),
+        ("a crash loop needs time all the same", 0.0, [0.0], "failed start 1 9 90 m0", 30.0),
         ("nothing is wanted", 2.0, [], "", 0.0),
     ],
 )

@@ -182,7 +182,7 @@ async def test_the_history_has_results_and_rollback_targets(p: Project) -> None:
     await p.settle()
     assert await history(WEB) == [
         ("web:2", "succeeded", False),
-        ("web:1", "incomplete", True),
+        ("web:1", "failed", True),
         ("web:2", "succeeded", False),
         ("web:1", "succeeded", True),
     ]

@@ -3,10 +3,17 @@
 import math
 from collections.abc import Callable, Iterator
 
-from skep.controller.revisions import changes, complete_generations, image_change, same_but_for_count, shown_spec
+from skep.controller.revisions import (
+    changes,
+    complete_generations,
+    has_stopped,
+    image_change,
+    same_but_for_count,
+    shown_spec,
+)
 from skep.controller.stacks.history import current_deploy, differs, since_deletion
 from skep.model.spec import Kind, WorkloadSpec
-from skep.model.state import ConditionType, Deploy, Record, Revision
+from skep.model.state import Deploy, Record, Revision
 from skep.model.views import RevisionView
 from skep.store.documents import SpecDocument, is_readable, spec_of
 
@@ -19,14 +26,15 @@ def history_view(
 
     def view(newer: Revision | None, revision: Revision, before: Revision | None) -> RevisionView:
         result = _deploy_result(document, revision) if is_stack else _rollout_result(document, revision, newer, record)
+        changed = _deploy_changes(before, revision) if is_stack else _changed(before, revision, hidden=hide is not None)
         return RevisionView(
             revision.generation,
             revision.who,
             revision.when_s,
             revision.removed,
             shown_spec(revision.spec, hide),
-            revision.why,
-            _deploy_changes(before, revision) if is_stack else _changed(before, revision, hidden=hide is not None),
+            "" if revision.why in changed else revision.why,
+            changed,
             revision.automatic,
             "" if revision.removed else result,
             _image(revision) if document.key.kind is Kind.WORKLOAD else "",
@@ -66,23 +74,22 @@ def _deploy_result(document: SpecDocument, revision: Revision) -> str:
 
 def _rollout_result(document: SpecDocument, revision: Revision, newer: Revision | None, record: Record) -> str:
     """A generation that is missing between two kept revisions changed only the count."""
+    if revision.deploy and revision.deploy.failed:
+        return "failed"
     complete, end = complete_generations(record), newer.generation if newer else math.inf
     if any(revision.generation <= generation < end for generation in complete):
         return "succeeded"
-    if newer.automatic if newer else _has_stopped(document, record):
+    if (newer.automatic or revision.generation in record.failed) if newer else _has_stopped(document, record):
         return "failed"
     is_forgotten = newer and revision.generation < min(complete, default=math.inf)
     return "" if is_forgotten else _unfinished(document, revision)
 
 
 def _has_stopped(document: SpecDocument, record: Record) -> bool:
-    """Whether skep has given up on the newest generation. An automatic rollback reports the failure before it."""
+    """Whether skep has given up on the newest generation."""
     if document.paused:
         return document.paused.automatic
-    return record.observed_generation == document.generation and any(
-        one.type is ConditionType.PROGRESSING and not one.status and one.reason != ConditionType.ROLLED_BACK
-        for one in record.conditions
-    )
+    return record.observed_generation == document.generation and has_stopped(record.conditions)
 
 
 def _unfinished(document: SpecDocument, revision: Revision) -> str:

@@ -25,12 +25,12 @@ from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
-from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete
+from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError
 from skep.model.plan import ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
-from skep.planner.conditions import conditions, is_converged, is_deletion_done
+from skep.planner.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
 from skep.planner.health import HealthTimers
 from skep.planner.invariants import check_plan
 from skep.planner.members import record_completions, remaining
@@ -472,17 +472,19 @@ class Reconciler:
     def _updated_record(
         self, record: Record, desired: Desired, observed: Observed, plan: Plan, ledger: Ledger
     ) -> Record:
-        """Return the record with new conditions and ledger. A converged generation becomes the settled one."""
+        """Return the record with new conditions and ledger. A rolled-out generation becomes the settled one."""
         wall_s, now_s = self._clock.wall_s(), self._clock.monotonic_s()
-        done = is_converged(desired, observed, ledger) and not plan.actions
+        done = is_rolled_out(desired, observed, ledger) and not plan.actions
+        stated = conditions(desired, observed, ledger, plan, record.conditions, wall_s, now_s, record.settled)
         return replace(
             record,
             observed_generation=desired.generation,
-            conditions=conditions(desired, observed, ledger, plan, record.conditions, wall_s, now_s, record.settled),
+            conditions=stated,
             ledger=ledger,
             begun=record.begun if desired.withheld or any(m.canary for m in observed.members) else desired.generation,
             settled=desired.generation if done else record.settled,
             complete=with_complete(record, desired.generation) if done else record.complete,
+            failed=with_failed(record, desired, stated),
             settled_image=record.image if done else record.settled_image,
             settled_image_spec=record.image_spec if done else record.settled_image_spec,
             settled_image_id=record.image_id if done else record.settled_image_id,

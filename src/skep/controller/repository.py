@@ -253,7 +253,7 @@ class SpecCatalog:
         await self._replace(before, replace(before, paused=paused), term)
 
     async def set_deploy(self, before: SpecDocument, deploy: Deploy, term: int) -> SpecDocument:
-        """Update the deploy of a stack's newest revision. Raises like `undo`."""
+        """Update the deploy of the newest revision. Raises like `undo`."""
         after = replace(before, history=(replace(before.history[0], deploy=deploy), *before.history[1:]))
         async with self._lock(before.key):
             await self._replace(before, after, term)

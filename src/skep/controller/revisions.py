@@ -14,7 +14,7 @@ from typing import Any, Literal
 
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
-from skep.model.state import Deploy, Desired, Record, Revision
+from skep.model.state import Condition, ConditionType, Deploy, Desired, Record, Revision
 from skep.model.views import FieldView
 from skep.planner.messages import explain_field
 from skep.specs.canonical import hidden_text, looks_secret, shown_text, stack_summary, to_json
@@ -55,6 +55,21 @@ def with_complete(record: Record, generation: int) -> tuple[int, ...]:
     """Return the record's complete generations, with `generation` added."""
     before = record.complete or ((record.settled,) if record.settled else ())
     return before if generation in before else (*before, generation)[-COMPLETE_MAX:]
+
+
+def with_failed(record: Record, desired: Desired, conditions: Sequence[Condition]) -> tuple[int, ...]:
+    """Return the record's failed generations, with the desired one added if skep has given up on its rollout."""
+    has_failed = desired.given_up if desired.paused else has_stopped(conditions)
+    is_new = has_failed and desired.generation not in (record.settled, *record.failed)
+    return (*record.failed, desired.generation)[-COMPLETE_MAX:] if is_new else record.failed
+
+
+def has_stopped(conditions: Sequence[Condition]) -> bool:
+    """Whether a rollout needs a user. An automatic rollback reports the failure of the generation before it."""
+    return any(
+        one.type is ConditionType.PROGRESSING and not one.status and one.reason != ConditionType.ROLLED_BACK
+        for one in conditions
+    )
 
 
 def _last_other(document: SpecDocument, complete: Collection[int]) -> Revision:

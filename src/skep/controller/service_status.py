@@ -5,12 +5,15 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import takewhile
 
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.plan import NoteKind
 from skep.model.service_drain import is_halted
 from skep.model.spec import Restart, WorkloadSpec
+from skep.model.state import Crash
 from skep.planner.constraints import is_open, may_run
+from skep.planner.members import LASTING_MAX_S
 from skep.planner.restarts import CRASH_LOOP_ENDS
 from skep.planner.service_spec import has_health_check
 
@@ -32,10 +35,14 @@ _ORDER = (NoteKind.IMAGE_PULL_FAILED, NoteKind.UNPLACEABLE, NoteKind.CRASH_LOOPI
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """A task error. `text` is empty if there is none. `kind` is set while the problem persists."""
+    """A task error. `text` is empty if there is none. `kind` is set while the problem persists.
+
+    is_over: no replica is still waiting to run after this error.
+    """
 
     kind: NoteKind | None
     text: str
+    is_over: bool = False
 
 
 def kind_of(text: str) -> NoteKind | None:
@@ -54,8 +61,18 @@ def trouble_of(places: Mapping[tuple[int, str], Sequence[Task]], wall_s: float, 
         kinds = Counter(found.kind for found in now)
         worst = max(_ORDER, key=lambda kind: (kinds[kind], -_ORDER.index(kind)))
         return _most_common([found for found in now if found.kind is worst])
-    errors = [t.error for tasks in places.values() for t in tasks if t.error and t.state in FAILED]
-    return _most_common([Trouble(None, error) for error in errors])
+    down = [(error, tasks[-1]) for tasks in places.values() if (error := _error_since_last_run(tasks))]
+    if retried := [error for error, last in down if last.desired_state in LIVE]:
+        return _most_common([Trouble(None, error) for error in retried])
+    earlier = (t.error for tasks in places.values() for t in tasks if t.error and t.state in FAILED)
+    return _most_common([Trouble(None, error, is_over=True) for error in [error for error, _ in down] or earlier])
+
+
+def _error_since_last_run(tasks: Sequence[Task]) -> str:
+    """The replica's newest error that no running or orderly ended task has followed. Its node's faults come last."""
+    since = takewhile(lambda t: t.state != "running" and t.state not in ENDED - FAILED, reversed(tasks))
+    errors = [t.error for t in since if t.error and t.state in FAILED]
+    return min(errors, key=lambda error: bool(_NODE_FAULT.search(error)), default="")
 
 
 def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> Trouble:
@@ -63,13 +80,30 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
     last, failed = tasks[-1], [t for t in tasks if t.state in FAILED and abs(wall_s - t.since_s) < window_s]
     if last.state == "pending" and last.error:
         return Trouble(NoteKind.UNPLACEABLE, last.error)
-    if not failed:
+    if not failed or _has_outlived(last, failed[-1], wall_s):
         return Trouble(None, "")
     if last.state != "running" and _NO_IMAGE.search(failed[-1].error):
         return Trouble(NoteKind.IMAGE_PULL_FAILED, failed[-1].error)
     crashes = sum(not _NODE_FAULT.search(task.error) for task in failed)
     is_looping = crashes >= CRASH_LOOP_ENDS or len(failed) >= FULL_HISTORY
     return Trouble(NoteKind.CRASH_LOOPING if is_looping else None, failed[-1].error)
+
+
+def _has_outlived(task: Task, failed: Task, wall_s: float) -> bool:
+    """Whether the task has run for long enough to end a crash loop, and twice as long as the one that `failed`."""
+    lived_s = failed.since_s - failed.created_s
+    return task.state == "running" and wall_s - task.since_s >= max(LASTING_MAX_S, 2 * lived_s)
+
+
+def _last_crash(places: Iterable[Sequence[Task]], since_s: float, wall_s: float) -> Crash | None:
+    """The newest exit of any replica after `since_s`, except for exits that a node caused."""
+    failed = ((t, tasks[-1]) for tasks in places for t in tasks if t.state == "failed" and t.since_s >= since_s)
+    crashes = [(task, last) for task, last in failed if not _NODE_FAULT.search(task.error)]
+    if not crashes:
+        return None
+    task, last = max(crashes, key=lambda pair: pair[0].since_s)
+    is_over = last.desired_state not in LIVE or (last.runs and wall_s - last.since_s >= LASTING_MAX_S)
+    return Crash(task.id, task.since_s - task.created_s, is_over)
 
 
 def _most_common(found: Sequence[Trouble]) -> Trouble:
@@ -108,6 +142,7 @@ class TaskCounts:
     trouble: the most common error.
     stranded: replicas are missing because rescheduling used up their restart attempts.
     doubled: a replica runs several tasks of the newest template.
+    crash: the newest crash of the newest release.
     """
 
     running: int
@@ -119,6 +154,7 @@ class TaskCounts:
     trouble: Trouble
     stranded: bool = False
     doubled: bool = False
+    crash: Crash | None = None
 
 
 def needs_nodes(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> bool:
@@ -153,7 +189,9 @@ def counted(
     ended = _job_results(service, last.values(), nodes) if spec.restart.once else Counter()
     if spec.mode == "global" and service.job_iteration is not None:
         ended["failed"] += _over_limit(spec.restart, [t for t in tasks if place_of(t) in live])
-    trouble = _trouble(spec, service, tasks, wall_s)
+    release = _release_tasks(spec, service, tasks)
+    window_s = Restart().window_s if math.isinf(spec.restart.window_s) else spec.restart.window_s
+    trouble = trouble_of(release, wall_s, window_s)
     if not trouble.text and (ended["shutdown"] or (was_stopped and spec.restart.policy == "none")):
         trouble = Trouble(None, STOPPED)
     return TaskCounts(
@@ -168,6 +206,7 @@ def counted(
         trouble=trouble,
         stranded=stranded,
         doubled=_is_doubled(t for t in tasks if t.runs and _is_current(service, t)),
+        crash=_last_crash(release.values(), service.update_began_s, wall_s),
     )
 
 
@@ -345,8 +384,8 @@ def _is_stopped(task: Task) -> bool:
     return task.desired_state not in LIVE and task.state != "complete"
 
 
-def _trouble(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], wall_s: float) -> Trouble:
-    """The error of the newest release, even if Swarm has rolled it back."""
+def _release_tasks(spec: WorkloadSpec, service: Service, tasks: Sequence[Task]) -> Mapping[Place, Sequence[Task]]:
+    """Each replica's tasks of the newest release, oldest first, even if Swarm has rolled it back."""
     told: dict[Place, list[Task]] = {}
     newest = _template_of_release(service, tasks)
     for task in sorted(tasks, key=lambda t: t.created_s):
@@ -354,8 +393,7 @@ def _trouble(spec: WorkloadSpec, service: Service, tasks: Sequence[Task], wall_s
         is_past = service.update_state == "updating" and task.state in ENDED and task.since_s < service.update_began_s
         if task.template in ("", newest) and not is_past:
             told.setdefault(place_of(task), []).append(_with_reason(spec, task))
-    window_s = spec.restart.window_s
-    return trouble_of(told, wall_s, Restart().window_s if math.isinf(window_s) else window_s)
+    return told
 
 
 def _template_of_release(service: Service, tasks: Sequence[Task]) -> str:

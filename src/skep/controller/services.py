@@ -571,6 +571,8 @@ class ServiceActuator:
             failed=counted.failed,
             detail=counted.trouble.text or (found.update_message if undone else ""),
             trouble=counted.trouble.kind,
+            crash=counted.crash,
+            recovered=counted.trouble.is_over,
         )
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:

@@ -320,6 +320,8 @@ class StackServiceActuator(ServiceActuator):
             failed=counts.failed,
             detail=counts.trouble.text,
             trouble=counts.trouble.kind,
+            crash=counts.crash,
+            recovered=counts.trouble.is_over,
         )
 
     def _identified(self, member: Member, found: Service) -> Member:

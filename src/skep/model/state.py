@@ -51,6 +51,15 @@ class Role(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Crash:
+    """A task that exited after `lived_s`. `is_over`: its successor has stayed up for long enough."""
+
+    task: str
+    lived_s: float
+    is_over: bool
+
+
+@dataclass(frozen=True, slots=True)
 class Member:
     """A machine in a group, a container of a workload, or a Swarm service.
 
@@ -67,6 +76,8 @@ class Member:
     votes: a dead manager counts towards the quorum until it is removed from Raft.
     canary: set while a release has yet to pass its canary; "started" once that canary exists.
     node: a machine's Swarm node as last seen, if any.
+    crash: a service's newest crash with its current template.
+    recovered: `detail` is an earlier task's error, from which no replica suffers any longer.
     """
 
     id: str
@@ -94,10 +105,17 @@ class Member:
     votes: bool = True
     canary: Literal["", "needed", "started"] = ""
     node: MachineNode | None = None
+    crash: Crash | None = None
+    recovered: bool = False
 
     @property
     def healthy(self) -> bool:
         return self.life is Life.RUNNING and self.health is Health.HEALTHY
+
+    @property
+    def error(self) -> str:
+        """The current reason why the member is not healthy, if it is known."""
+        return "" if self.healthy or (self.recovered and not self.rolled_back) else self.detail
 
     @property
     def in_maintenance(self) -> bool:
@@ -406,6 +424,7 @@ class Record:
     claimed: a stack's service belongs to this workload, even if it lacks skep's labels.
     yielded: the generation during which another tool deployed that service, or 0.
     removed_in: the stack's generation during which another tool removed that service, or 0.
+    failed: the most recent generations that skep has given up on at some time, oldest first.
     """
 
     key: Key
@@ -431,6 +450,7 @@ class Record:
     claimed: bool = False
     yielded: int = 0
     removed_in: int = 0
+    failed: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -471,7 +491,7 @@ class Revision:
     """A stored version of a spec, with its author (peer uid or certificate), wall time and reason.
 
     `automatic` marks a rollback by skep after a failed rollout. `why` then describes the failure.
-    `deploy` is only for stacks.
+    `deploy` is for stacks. A stack's workload has one only to mark that it failed the stack's deploy.
     """
 
     generation: int

@@ -19,6 +19,7 @@ from skep.model.state import (
 from skep.planner import members
 from skep.planner.members import LASTING_MAX_S, Census, is_exit_count, proven_s, take
 from skep.planner.messages import DEPLOYED_ELSEWHERE, REMOVING, UNREADABLE, UNSEEN, explain_note, explain_retry
+from skep.planner.probation import is_rolling_out, probation_s
 
 _NOTED = {
     NoteKind.HELD: ConditionType.WAITING,
@@ -79,6 +80,14 @@ def is_converged(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
     )
 
 
+def is_rolled_out(desired: Desired, observed: Observed, ledger: Ledger) -> bool:
+    """Whether the object has converged, and is not merely between two crashes of its release."""
+    if not is_converged(desired, observed, ledger):
+        return False
+    census = take(desired, observed, ledger)
+    return not (is_rolling_out(census) and probation_s(census))
+
+
 def is_deletion_done(observed: Observed, ledger: Ledger) -> bool:
     """Whether a deletion has finished. Lost and unlisted sources may still hold members (W35)."""
     return (
@@ -97,7 +106,7 @@ def unproven_s(desired: Desired, observed: Observed, ledger: Ledger) -> float:
     """
     census = take(desired, observed, ledger)
     waits = [_lasting_s(census, m) - m.well_s for m in census.staying] if desired.lasting_s else []
-    return max(0.0, *waits) if waits else 0.0
+    return max((probation_s(census), *waits))
 
 
 def _lasting_s(census: Census, member: Member) -> float:
@@ -178,13 +187,12 @@ def _progressing(desired: Desired, census: Census, plan: Plan, settled: int) -> 
     if refused is not None:
         message = explain_note(refused, desired.key.name, desired.stack)
         return Condition(ConditionType.PROGRESSING, False, refused.kind.value, message)
-    if is_converged(desired, census.observed, census.ledger) and not plan.actions:
+    if is_rolled_out(desired, census.observed, census.ledger) and not plan.actions:
         return Condition(ConditionType.PROGRESSING, True, "Complete")
     if desired.undone and not _was_complete(desired, census.ledger):
         return Condition(ConditionType.PROGRESSING, False, ConditionType.ROLLED_BACK.value, desired.undone)
     reason = REMOVING if desired.removed else "Repairing" if settled == desired.generation else "Updating"
-    sick = [m.detail for m in census.staying if not m.healthy and m.detail]
-    return Condition(ConditionType.PROGRESSING, True, reason, sick[0] if sick else "")
+    return Condition(ConditionType.PROGRESSING, True, reason, next((m.error for m in census.staying if m.error), ""))
 
 
 def _was_complete(desired: Desired, ledger: Ledger) -> bool:
@@ -250,7 +258,7 @@ def next_progress(desired: Desired, observed: Observed, ledger: Ledger, now_s: f
     if EVERYTHING in observed.silent:
         return None if waits else before
     seen = _counted(take(desired, observed, ledger), now_s)
-    seen = replace(seen, complete=is_converged(desired, observed, ledger))
+    seen = replace(seen, complete=is_rolled_out(desired, observed, ledger))
     if any(member.canary == "started" for member in observed.members):
         known = None  # The canary has its own deadline. The rollout's deadline starts after it.
     return None if waits and not seen.complete else _better(seen, known)

@@ -122,11 +122,12 @@ _OUT_OF_SIGHT = frozenset({Life.GONE, Life.UNKNOWN})
 
 @dataclass(frozen=True, slots=True)
 class _Since:
-    """The start of a member's current state, on the monotonic clock."""
+    """The start of a member's current state, on the monotonic clock. `crashed`: the last task that had crashed."""
 
     well: bool
     dead: bool
     at_s: float
+    crashed: str
 
 
 class HealthTimers:
@@ -182,7 +183,10 @@ def _timed(since: dict[str, _Since], member: Member, now_s: float, told: bool) -
         if known is not None and not known.dead:
             del since[member.id]
         return member
-    if known is None or dead != known.dead or (told and known.well != member.healthy):
-        known = since[member.id] = _Since(member.healthy, dead, now_s)
+    # A Swarm can replace a crashed task between two observations.
+    crashed = member.crash.task if member.crash and not member.crash.is_over else ""
+    was_down = known is not None and known.well and crashed not in ("", known.crashed)
+    if known is None or was_down or dead != known.dead or (told and known.well != member.healthy):
+        known = since[member.id] = _Since(member.healthy, dead, now_s, crashed)
     passed_s = now_s - known.at_s
     return replace(member, well_s=passed_s) if known.well else replace(member, sick_s=passed_s)

@@ -185,6 +185,7 @@ _MACHINES_AND_SERVICES: Sequence[Step] = (
     rollout.remove_old,
     _fill_missing,
     rollout.create_new,
+    rollout.await_probation,
     rollout.note_overdue,
     rollout.note_paused,
 )
@@ -202,6 +203,7 @@ _NUMBERED: Sequence[Step] = (
     _fill_numbers,
     rollout.create_new,
     rollout.await_ready,
+    rollout.await_probation,
     rollout.note_overdue,
     replicas.remove_exited,
     rollout.note_paused,

@@ -16,6 +16,7 @@ from skep.planner.members import (
     proven_s,
     take,
 )
+from skep.planner.probation import is_rolling_out, probation_s
 
 
 def drains(desired: Desired) -> int:
@@ -63,6 +64,12 @@ def await_ready(draft: Draft) -> None:
         draft.wake_in(min(waits))
 
 
+def await_probation(draft: Draft) -> None:
+    """Schedule a reconcile for the moment when a rollout with crashes can complete."""
+    if is_rolling_out(draft.census) and (left_s := probation_s(draft.census)):
+        draft.wake_in(left_s)
+
+
 def note_overdue(draft: Draft) -> None:
     """Note an exceeded progress deadline, or schedule a reconcile for it. Any progress clears the note (W46)."""
     census, progress = draft.census, draft.census.ledger.progress
@@ -80,7 +87,7 @@ def explain_stall(census: Census, progress: Progress) -> str:
     limit_s = census.desired.limits.progress_s
     counts = f"{progress.updated} updated, {progress.outdated} outdated, {progress.available} available"
     failed = sorted((f for f in census.ledger.failures if f.count and f.message), key=lambda f: (-f.count, f.subject))
-    why = [f.message for f in failed] or [m.detail for m in census.staying if not m.healthy and m.detail]
+    why = [f.message for f in failed] or [m.error for m in census.staying if m.error]
     return "; ".join([f"no progress for {limit_s:g} s ({counts})", *why[:1]])
 
 

@@ -63,6 +63,7 @@ class ServiceFacts:
     created_in: the stack's generation that created the service, or 0 if it was adopted.
     claims: its published ports and writable volumes, which a removed service must release first.
     conflict: the reason why the stack cannot own a workload of this name, if any.
+    unchanged: its workload already has the spec that this deploy gives it.
     """
 
     name: str
@@ -74,6 +75,7 @@ class ServiceFacts:
     created_in: int = 0
     claims: frozenset[str] = frozenset()
     conflict: str = ""
+    unchanged: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,10 +153,7 @@ def plan_stack(facts: StackFacts, wall_s: float) -> StackPlan:
     ready = is_up and not (hold or unmanaged or facts.removed)
     failure = "" if ready or facts.succeeded or facts.removed else _failure(facts, states, wall_s)
     waits = {s.name: _awaited(facts, s, states) for s in facts.services if states[s.name].state is ServiceState.WAITING}
-    for name, awaited in waits.items():
-        states[name] = ServiceStatus(
-            ServiceState.WAITING, "was skipped because the deploy failed" if failure else awaited
-        )
+    states |= {s.name: _unreached_status(facts, s, waits[s.name], failure) for s in facts.services if s.name in waits}
     plan = StackPlan(states, ready=ready, failure=failure)
     if not (hold or failure or (facts.paused and not facts.removed)):
         leaving = (s for s in facts.services if states[s.name].state is ServiceState.REMOVING)
@@ -185,6 +184,17 @@ def _status(facts: StackFacts, service: ServiceFacts, wall_s: float) -> ServiceS
     return _workload_status(facts, view, service.written_s, wall_s)
 
 
+def _unreached_status(facts: StackFacts, service: ServiceFacts, awaited: str, failure: str) -> ServiceStatus:
+    """The status of a service that this deploy has not reached. A pause withholds nothing from an unchanged one."""
+    if failure:
+        return ServiceStatus(ServiceState.WAITING, "was skipped because the deploy failed")
+    if not facts.paused:
+        return ServiceStatus(ServiceState.WAITING, awaited)
+    if service.unchanged and service.view and service.view.converged:
+        return _up_status(service.view)
+    return ServiceStatus(ServiceState.WAITING, "waits for the stack to be resumed")
+
+
 def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s: float) -> ServiceStatus:
     unready = ServiceState.DEGRADED if facts.succeeded else ServiceState.DEPLOYING
     if error := next(_errors(view, written_s, wall_s), ""):
@@ -194,6 +204,10 @@ def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s:
         return ServiceStatus(unready, _activity(view))
     if view.unproven_s and not facts.succeeded:
         return ServiceStatus(unready, _MONITORING)
+    return _up_status(view)
+
+
+def _up_status(view: KeyView) -> ServiceStatus:
     return ServiceStatus(ServiceState.COMPLETED if 0 < view.desired <= view.completed else ServiceState.READY)
 
 
@@ -226,10 +240,15 @@ def _activity(view: KeyView) -> str:
     if not _is_observed(view):
         return trouble(view)
     if view.outdated:
-        counts = f"{view.outdated} of {view.current} replicas are outdated"
+        counts = f"{_replicas_are(view.outdated, view.current)} outdated"
     else:
-        counts = f"{view.ready} of {view.desired} replicas are ready" if view.ready < view.desired else _MONITORING
+        counts = f"{_replicas_are(view.ready, view.desired)} ready" if view.ready < view.desired else _MONITORING
     return trouble(view) or (*view.doing, *view.waiting, counts)[0]
+
+
+def _replicas_are(count: int, total: int) -> str:
+    """Begin a sentence: `2 of 3 replicas are`, `1 of 1 replica is`."""
+    return f"{count} of {total} {'replica' if total == 1 else 'replicas'} {'is' if 1 in (count, total) else 'are'}"
 
 
 # --- Order
@@ -298,9 +317,10 @@ def _explained(states: Mapping[str, ServiceStatus], names: Sequence[str]) -> str
 
 
 def ready_count(facts: StackFacts, plan: StackPlan) -> int:
-    """The number of ready services. A service that another tool has deployed counts if its replicas are ready."""
-    taken = (one.view for one in facts.services if plan.services[one.name].state is ServiceState.TAKEN_OVER)
-    return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired for view in taken if view)
+    """The number of ready services. A waiting or taken-over service counts if the replicas that it has are ready."""
+    others = _named(plan.services, ServiceState.WAITING, ServiceState.TAKEN_OVER)
+    views = (one.view for one in facts.services if one.name in others and one.view and not one.view.removed)
+    return len(_named(plan.services, *UP)) + sum(view.ready >= view.desired for view in views)
 
 
 def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:

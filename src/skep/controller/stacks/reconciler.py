@@ -25,10 +25,12 @@ from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, w
 from skep.controller.views import key_view
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.spec import Key
-from skep.model.state import Record, ServiceImage
+from skep.model.state import Deploy, Record, ServiceImage
 from skep.model.views import KeyView
 from skep.planner.stack_deploy import (
+    UP,
     ClusterFacts,
+    ServiceState,
     StackFacts,
     StackPlan,
     deployed_elsewhere,
@@ -134,6 +136,8 @@ class StackReconciler:
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
         plan = plan_stack(facts, self._clock.wall_s())
+        if not facts.succeeded and (plan.failure or plan.ready):
+            await self._mark_failed_services(document, plan)
         if plan.failure and not (deploy := current_deploy(document)).failed:
             document = await self._catalog.set_deploy(document, replace(deploy, failed=True), self._records.term)
         if plan.failure and not deployed_elsewhere(facts) and await self._roll_back(document, plan.failure):
@@ -277,6 +281,14 @@ class StackReconciler:
     def _announce(self, key: Key, reason: str, message: str) -> None:
         self._event_log.say(key, reason, message)
         log.info("news", key=str(key), reason=reason, text=message)
+
+    async def _mark_failed_services(self, document: SpecDocument, plan: StackPlan) -> None:
+        """Record in each workload's history whether it fails this deploy. A stack gives up sooner than a workload."""
+        for name, workload in (await self.owned.of(document.key.name)).items():
+            state, is_marked = plan.services[name].state, current_deploy(workload).failed
+            is_reached = workload.owner is not None and workload.owner.generation == document.generation
+            if is_reached and (state in UP if is_marked else state is ServiceState.FAILED):
+                await self._catalog.set_deploy(workload, Deploy(failed=not is_marked), self._records.term)
 
     async def _roll_back(self, document: SpecDocument, failure: str) -> bool:
         """Return to the last successful deploy, if that is asked for and possible. A rollback is never rolled back."""

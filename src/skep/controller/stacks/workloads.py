@@ -71,6 +71,7 @@ class OwnedWorkloads:
                     written_s=stored.history[0].when_s if stored and stored.history else 0.0,
                     created_in=stored.owner.created_in if stored and stored.owner else 0,
                     claims=_claims(spec),
+                    unchanged=stored is not None and spec_of(stored.spec) == spec,
                     conflict="" if stored else _conflict(stack, await self._catalog.get(spec.key)),
                 )
             )
