@@ -1,6 +1,7 @@
 """What is wrong with a Swarm service, told in the terms in which containers are told of (semantics.md W30, W32)."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 import pytest
 
@@ -56,7 +57,31 @@ def test_what_befalls_most_replicas_is_told(
     why: str, replicas: Sequence[Sequence[Task]], kind: N | None, text: str
 ) -> None:
     places = {(slot, ""): tasks for slot, tasks in enumerate(replicas, 1)}
-    assert trouble_of(places, NOW_S, WINDOW_S) == Trouble(kind, text)
+    found = trouble_of(places, NOW_S, WINDOW_S)
+    assert (found.kind, found.text) == (kind, text)
+
+
+DIED, BRIEF = task("failed", KILLED), replace(task("failed", EXIT, 200), created_s=NOW_S - 210)
+
+
+@pytest.mark.parametrize(
+    ("why", "replicas", "expected"),
+    [
+        ("its successor runs", [[DIED, RUNS], [COMING]], Trouble(None, KILLED, is_over=True)),
+        ("its successor was moved", [[DIED, task("shutdown"), COMING]], Trouble(None, KILLED, is_over=True)),
+        ("its place is gone", [[replace(DIED, desired_state="shutdown")]], Trouble(None, KILLED, is_over=True)),
+        ("its successor has yet to run", [[DIED, COMING]], Trouble(None, KILLED)),
+        ("another replica fails now", [[DIED, RUNS], [DIED, RUNS], [DIED, ENDED, COMING]], Trouble(None, EXIT)),
+        ("a crash loop has ended", [[BRIEF, BRIEF, task("running", "", 40)]], Trouble(None, EXIT, is_over=True)),
+        (
+            "a slow crash loop may go on",
+            [[*[replace(BRIEF, created_s=NOW_S - 250)] * 2, task("running", "", 40)]],
+            Trouble(N.CRASH_LOOPING, EXIT),
+        ),
+    ],
+)
+def test_an_error_is_over_once_its_replica_runs(why: str, replicas: list[list[Task]], expected: Trouble) -> None:
+    assert trouble_of({(slot, ""): tasks for slot, tasks in enumerate(replicas, 1)}, NOW_S, WINDOW_S) == expected
 
 
 @pytest.mark.parametrize(

@@ -17,6 +17,7 @@ from skep.controller.overview.replicas import _task_step
 from skep.model.engine import StaticCluster
 from skep.model.errors import RefusedError
 from skep.model.overview import Attention, Overview, OverviewChange
+from skep.model.spec import Key, Kind
 from skep.planner.problems import Causes
 from tests.cli.top.overviews import as_json
 from tests.fakes.engine import FakeEngine
@@ -376,3 +377,87 @@ def test_a_crash_loop_announces_the_restart() -> None:
     assert _task_step("web.1", task, Mock(state="failed"), 5).text == "the Swarm is restarting web.1"
     delayed = Mock(state="ready", desired_state="ready", created_s=100)
     assert _task_step("web.1", delayed, Mock(state="failed"), 30).at_s == 130
+
+
+async def told(sim: Simulation, seconds: float) -> set[tuple[str, str, str]]:
+    """Watch for a while, and return the causes, errors and commands of all problems."""
+    assert sim.core is not None
+    found = set()
+    for _ in range(int(seconds * 4)):
+        found |= {(p.cause, p.error, p.command) for p in await sim.core.problems()}
+        await sim.clock.sleep(0.25)
+    return found
+
+
+def test_scaling_is_named_and_repeats_no_error_of_a_recovered_machine() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        sim.world.stop(sim.world.group("workers")[0])
+        [problem] = (await until(sim, "NodeRecovering")).problems
+        assert (problem.cause, bool(problem.next)) == ("machine had stopped", True)
+        await sim.clock.sleep(240)
+        assert any("(255)" in task.error for task in sim.world.swarms()[0].services.tasks())
+        await sim.apply(workload(count=9) | RESERVING, workers(3))
+        progress, causes = set(), set()
+        for _ in range(100):
+            await sim.clock.sleep(0.1)
+            view = await core.view(Key(Kind.WORKLOAD, "web"))
+            progress |= {(c.reason, c.message) for c in view.conditions if c.type == "Progressing"}
+            causes |= {(p.cause, p.error) for p in await core.problems() if p.reason == "Updating"}
+        assert progress - {("Complete", "")} == {("Updating", "")}
+        assert causes == {("scaling to 9 replicas", ""), ("scaling to 3 machines", "")}
+        await sim.apply(workload(count=4, image="web:2"))
+        assert ("rolling out generation 3", "", "skep wait workload/web") in await told(sim, 5)
+
+    simulated(body)
+
+
+@pytest.mark.parametrize("kind", ["formed", "engines"])
+def test_a_rollback_inherits_no_problem_of_the_failed_release(kind: str) -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        await sim.apply(workload(count=6, image="none:1") | {"Updating": {"FailureAction": "continue"}})
+        await until(sim, "ImagePullFailed web")
+        await core.rollback(Key(Kind.WORKLOAD, "web"), None, "ann")
+        assert {(cause, error) for cause, error, _ in await told(sim, 20)} <= {
+            ("generation 3 is not reconciled yet", ""),
+            ("rolling out generation 3", ""),
+        }
+
+    simulated(body, kind)
+
+
+@pytest.mark.parametrize(
+    ("images", "quiet_s", "command"),
+    [
+        (["web:2"], 40, "skep workload rollback web"),
+        (["web:2"], 700, "skep workload logs web"),
+        (["web:1"], 40, "skep workload logs web"),
+        (["web:2", "web:1"], 40, "skep workload logs web"),
+    ],
+    ids=["after a release", "long after it", "after scaling", "after a return"],
+)
+def test_a_crash_loop_recommends_a_rollback_only_of_its_release(images: list[str], quiet_s: int, command: str) -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        for image in images:
+            await sim.apply(workload(count=1, image=image) | RESERVING)
+            await sim.converged(120)
+            await sim.clock.sleep(quiet_s)
+        for _ in range(2):
+            await core.overview()
+            sim.world.kill_task("web")
+            await sim.clock.sleep(10)
+        [problem] = (await until(sim, "CrashLooping web")).problems
+        assert problem.command == command
+        assert "skep workload logs web" in problem.advice + problem.command
+
+    simulated(body)
+
+
+def test_a_release_that_never_stays_up_recommends_a_rollback() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        sim.world.mark_bad("web:2")
+        await sim.apply(workload(count=6, image="web:2") | {"Updating": {"FailureAction": "continue"}})
+        [problem] = (await until(sim, "CrashLooping web")).problems
+        assert problem.cause == "containers keep exiting since the release of generation 2"
+        assert problem.command == "skep workload rollback web"
+
+    simulated(body)
