@@ -13,7 +13,7 @@ from pathlib import Path
 import skep.planner
 from tests.sim.planner_world import Planner
 
-ORDER = ("members", "quorum", "placement", "restarts", "draft", "replicas", "rollout", "health", "planner")
+ORDER = ("members", "quorum", "placement", "restarts", "probation", "draft", "replicas", "rollout", "health", "planner")
 """Load order: each module imports only earlier ones."""
 
 _numbers = itertools.count()
