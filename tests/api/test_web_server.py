@@ -237,6 +237,7 @@ def test_every_file_is_served_with_its_type_and_policy(web: WebRunning) -> None:
         assert "frame-ancestors 'none'" in response.headers["content-security-policy"]
     assert web.fetch(SESSION, web.key()).headers["cache-control"] == "no-store"
     assert (web.fetch("HEAD /").status, web.fetch("POST /").status) == (200, 405)
+    assert "</web/core/store.js>; rel=modulepreload" in web.fetch("GET /").headers["link"]
 
 
 def test_no_other_file_is_served(web: WebRunning, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -88,8 +88,8 @@ def _file_response(scope: Scope) -> Response:
 @cache
 def _preloads() -> str:
     """Names the modules of the first screen. Otherwise a browser needs a round trip for each level of imports."""
-    files = [*DIRECTORY.glob("core/*.js"), *DIRECTORY.glob("screens/overview/*.js")]
-    return ", ".join(f"</web/{file.relative_to(DIRECTORY)}>; rel=modulepreload" for file in sorted(files))
+    files = [DIRECTORY / "main.js", *DIRECTORY.glob("core/*.js"), *DIRECTORY.glob("screens/overview/*.js")]
+    return ", ".join(f"</web/{file.relative_to(DIRECTORY)}>; rel=modulepreload" for file in files)
 
 
 def _read(path: str) -> tuple[bytes, str] | None:

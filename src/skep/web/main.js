@@ -11,7 +11,6 @@ import { startRouter } from "./core/router.js";
 import { load, onSaved, save } from "./core/storage.js";
 import { store } from "./core/store.js";
 import { startClock } from "./core/time.js";
-import * as overview from "./screens/overview/overview.js";
 
 /** @import { Children } from './core/dom.js' */
 /** @import { Screen } from './core/router.js' */
@@ -19,7 +18,7 @@ import * as overview from "./screens/overview/overview.js";
 
 /** @type {Record<string, () => Promise<Screen>>} */
 const SCREENS = {
-  overview: async () => overview,
+  overview: () => import("./screens/overview/overview.js"),
   service: () => import("./screens/service.js"),
   stack: () => import("./screens/stack.js"),
   group: () => import("./screens/group.js"),
@@ -122,6 +121,7 @@ function showMessage(title, ...children) {
 async function start() {
   addEventListener("hashchange", () => KEY_IN_LINK.test(location.hash) && location.reload());
   startTheme();
+  SCREENS.overview().catch(() => {}); // Loads beside the data. `loadScreen` reports a failure.
   if (!(await connect())) return;
   const access = new AbortController();
   document.body.className = "";

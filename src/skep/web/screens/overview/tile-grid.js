@@ -1,6 +1,6 @@
 // Lays out tiles in rows, and reports the rows near the viewport.
 //
-// The browser skips distant rows. With a single grid, it would visit every tile in each frame of scrolling.
+// Each row is laid out and painted on its own. With a single grid, each frame of scrolling would visit every tile.
 
 import { h } from "../../core/dom.js";
 
@@ -40,9 +40,10 @@ export class TileGrid {
       element.remove();
     }
     while (this.#rows.length < count) {
-      const element = this.element.appendChild(h("div", null));
+      const isNear = this.#rows.length < nearRows;
+      const element = this.element.appendChild(h("div", { class: isNear ? null : "distant" }));
       this.#viewport.observe(element);
-      this.#rows.push({ element, tiles: [], isNear: this.#rows.length < nearRows });
+      this.#rows.push({ element, tiles: [], isNear });
     }
     for (const [index, row] of this.#rows.entries())
       this.#setTiles(row, tiles.slice(index * columns, (index + 1) * columns));
@@ -59,8 +60,9 @@ export class TileGrid {
     if (row.isNear) tiles.forEach(this.#fill);
   }
 
-  /** @param {IntersectionObserverEntry[]} entries */
+  /** Every new row is also reported once, after its first frame. @param {IntersectionObserverEntry[]} entries */
   #onScroll(entries) {
+    for (const { target } of entries) target.removeAttribute("class");
     for (const { target, isIntersecting } of entries) {
       const row = this.#rows.find(({ element }) => element === target);
       if (row) row.isNear = isIntersecting;

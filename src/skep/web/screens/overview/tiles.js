@@ -20,8 +20,9 @@ const SQUARES_IN_LINE = 12;
 const SQUARES_IN_TILE = 8 * SQUARES_IN_LINE;
 /** The counts that replace too many squares are as high as this many lines of squares. */
 const TALLY_LINES = 4;
-/** Estimates for the first frame: the pixels beside the tiles on a wide screen, and the height of a row. */
+/** Estimates for the first frame: the pixels beside and above the tiles, and the height of a row. */
 const WIDTH_BESIDE = 296;
+const HEIGHT_ABOVE = 130;
 const ROW_HEIGHT = 70;
 
 export class Tiles {
@@ -136,7 +137,7 @@ export class Tiles {
       const { element, count, grid } = this.#lists[index];
       element.hidden = tiles.length === 0;
       count.textContent = String(tiles.length);
-      grid.show(tiles, this.#width, innerHeight / ROW_HEIGHT);
+      grid.show(tiles, this.#width, (innerHeight - HEIGHT_ABOVE) / ROW_HEIGHT);
     }
     if (focused instanceof HTMLElement && focused !== document.activeElement) focused.focus({ preventScroll: true });
   }
