@@ -30,6 +30,8 @@ from skep.model.overview import Overview, ReplicaState
 
 LOADS, UPDATES, KILLS = 7, 50, 5
 CHANGED_REPLICAS = 20
+BROWSER_START_MS = 1500
+"""A new profile starts processes of its own, which would compete with the page for the CPU."""
 
 AFTER_PAINT = "const afterPaint = (then) => requestAnimationFrame(() => setTimeout(then));"
 
@@ -88,6 +90,7 @@ def first_paint(browser: Browser, site: ScriptedSite) -> list[Row]:
     for _ in range(LOADS):
         with checked_page(browser) as page:
             page.add_init_script(FIRST_PAINT)
+            page.wait_for_timeout(BROWSER_START_MS)
             page.goto(site.link(), wait_until="commit")
             paints.append(page.evaluate("window.painted"))
             downloads.append(page.evaluate(DOWNLOAD))

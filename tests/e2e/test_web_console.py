@@ -10,7 +10,7 @@ from tests.e2e.test_exec import serving
 from tests.engines.host import HostEngine
 from tests.web.browser import checked_page, chromium, visit
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = pytest.mark.docker
 
 SCRIPT = r"printf '\033[32mready\033[0m\n'; echo 'no cache' >&2; exec sleep 1000"
 
