@@ -379,3 +379,19 @@ def test_a_deploy_keeps_its_order_when_the_server_is_killed(swarm: World, tmp_pa
     skep.run("wait", "stack/ordered", *WAIT[1:])
     assert (len(stack.tasks("complete")), len(stack.tasks("running")), len(stack.tasks())) == (1, 1, 2)
     stack.remove()
+
+
+@pytest.mark.slow
+def test_a_release_that_crashes_after_a_while_is_rolled_back(swarm: World, tmp_path: Path) -> None:
+    """The replicas are updated one at a time, so the first has crashed before the rollout ends."""
+    updates = {"replicas": 3, "update_config": {"parallelism": 1, "delay": "10s", "failure_action": "continue"}}
+    stack = Stack(swarm, tmp_path, "crashing", {"worker": service(**updates)}, HOST_NETWORK)
+    stack.deploy()
+    stack.services["worker"] = service("sleep 8; exit 3", **updates)
+    output = stack.deploy("--rollback-on-failure", "--timeout", "330s", code=1)
+    assert "non-zero exit (3)" in output
+    assert [one["result"] for one in swarm.skep.read("stack", "history", "crashing") if one["generation"] == 2] == [
+        "failed"
+    ]
+    eventually(lambda: "Command" in stack.spec("worker")["TaskTemplate"]["ContainerSpec"], False)
+    stack.remove()
