@@ -11,7 +11,8 @@ from playwright.sync_api import Browser, Locator, Page, expect
 from skep.model.overview import Attention, NodeState, Overview, ReplicaState
 from skep.model.spec import Key, Kind
 from tests.cli.top.overviews import EMPTY, EVENTS, PROBLEMS, healthy, node, troubled
-from tests.web.browser import DESKTOP, PHONE, ConsoleErrors, assert_accessible, checked_page, visit
+from tests.web.browser import PHONE, ConsoleErrors, assert_accessible, checked_page, visit
+from tests.web.looks import assert_usable_in_all_looks
 from tests.web.scripted import ScriptedSite, in_stacks, scripted_site
 from tests.web.site import UNPLACEABLE, Site
 
@@ -48,16 +49,6 @@ def changed(items: tuple, id: str, **fields: object) -> list:
     return [replace(one, **fields) for one in items if one.id == id]
 
 
-def assert_fits_and_is_accessible(page: Page) -> None:
-    for viewport, scheme in ((DESKTOP, "light"), (PHONE, "dark")):
-        page.set_viewport_size(viewport)
-        page.emulate_media(color_scheme=scheme)
-        if viewport is PHONE:
-            expect(page.locator(".matrix:not(.tight)")).to_have_count(0)
-        assert page.evaluate("document.documentElement.scrollWidth") == viewport["width"]
-        assert_accessible(page)
-
-
 def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) -> None:
     page, _ = open_overview(SMALL)
     expect(page.locator("h1")).to_have_text("3 of 10 services are not at their count")
@@ -78,7 +69,7 @@ def test_problems_come_first_and_the_matrix_locates_them(open_overview: Open) ->
     expect(page.locator(".recent-events li").first).to_contain_text("wkr-5 is lost")
     cell(page, "checkout", "wkr-2").locator(".replica").hover()
     expect(page.locator("#tooltip")).to_contain_text("checkout.5 missing on wkr-2")
-    assert_fits_and_is_accessible(page)
+    assert_usable_in_all_looks(page)
 
 
 def test_long_names_and_errors_fit_a_phone(open_overview: Open) -> None:
@@ -198,7 +189,7 @@ def test_many_nodes_get_tiles_with_the_notable_ones_first(open_overview: Open) -
     expect(page.locator(".service-list [data-key='stack/app1'] .count")).to_have_text("249/250")
     page.locator("#find").fill("checkout")
     expect(page.locator(".tile")).to_have_count(5)
-    assert_fits_and_is_accessible(page)
+    assert_usable_in_all_looks(page)
 
     site.show(healthy())
     expect(page.locator(".matrix [data-href] .row")).to_have_text(["checkout"])

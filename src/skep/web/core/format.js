@@ -28,6 +28,11 @@ export function capitalized(text) {
   return text.replace(/^(?!skep )[a-z](?=[a-z]*[:,]?( |$))/, (letter) => letter.toUpperCase());
 }
 
+/** The words of a filter, in lower case. @param {string} text */
+export function filterWords(text) {
+  return text.toLowerCase().split(/\s+/).filter(Boolean);
+}
+
 /** A sort key that puts `node2` before `node10`. A longer run of digits is taken for a hash. @param {string} name */
 function naturalKey(name) {
   return name.replace(/(?<![0-9])[0-9]{1,4}(?![0-9a-z])/g, (number) => number.padStart(5, "0"));

@@ -1,5 +1,6 @@
 // The newest lines of a log stream, and those of them that match the filter.
 
+import { filterWords } from "../../core/format.js";
 import { EscapeParser } from "../escape-parser.js";
 import { PLAIN, restyled } from "../text-style.js";
 
@@ -45,7 +46,7 @@ export class LogHistory {
 
   /** A line matches if it has all words, in any case. @param {string} filter */
   setFilter(filter) {
-    this.#words = filter.toLowerCase().split(/\s+/).filter(Boolean);
+    this.#words = filterWords(filter);
     this.matching = this.lines.filter((line) => this.#matches(line));
   }
 

@@ -1,6 +1,7 @@
 // Sections, and lists of any length.
 
 import { h } from "../../core/dom.js";
+import { filterWords } from "../../core/format.js";
 
 /** @import { Child } from "../../core/dom.js" */
 
@@ -119,7 +120,7 @@ export class Table {
   /** @param {readonly T[]} rows */
   #select(rows) {
     const { text, isHealthy } = this.options;
-    const words = this.#filter.toLowerCase().split(/\s+/).filter(Boolean);
+    const words = filterWords(this.#filter);
     const found = rows.filter((row) => words.every((word) => text(row).toLowerCase().includes(word)));
     return [...found.filter((row) => !isHealthy(row)), ...found.filter(isHealthy)];
   }

@@ -1,5 +1,6 @@
 // Matches the words in the find field. `wkr-2 shop` finds the replicas of the shop on wkr-2.
 
+import { filterWords } from "../../core/format.js";
 import { nodeStatus } from "../../core/parts.js";
 import { store } from "../../core/store.js";
 
@@ -20,7 +21,7 @@ export class Search {
   /** @param {string} text */
   constructor(text) {
     this.text = text.trim();
-    this.#words = this.text.toLowerCase().split(/\s+/).filter(Boolean);
+    this.#words = filterWords(this.text);
     this.isActive = this.#words.length > 0;
     if (this.isActive) this.#run();
     this.hasNoResults = this.isActive && this.#services.size + this.#nodes.size === 0;
