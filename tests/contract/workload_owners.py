@@ -4,12 +4,14 @@ import asyncio
 import json
 from collections import Counter
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from hashlib import sha256
 from typing import Any, cast
 
 from skep.controller.container_inventory import CLASSIC_AGE_S
 from skep.controller.ownership import PREFIX
 from skep.model.engine import ClusterKind, Service
+from skep.model.errors import SkepError
 from skep.model.spec import Key, Kind
 from skep.model.state import ConditionType
 from skep.model.views import ApplyOptions, KeyView
@@ -52,7 +54,7 @@ async def _left_by_another_life(bed: Bed, web: str) -> set[str]:
     by now (5.4)."""
     await bed.apply(web, 1)
     [one] = (await bed.runs(web, 1)).values()
-    labels = {**one.shown.labels, "skep.uid": "f" * 16, "skep.request": "e" * 16}
+    labels = {**one.shown.labels, "skep.uid": _other_uid(web), "skep.request": "e" * 16}
     left = await bed.engines[0].create_container(f"{web}.left", {"Image": IMAGE, "Labels": labels})
     await bed.engines[0].start_container(left)
     if bed.kind is ClusterKind.CLASSIC:
@@ -60,16 +62,22 @@ async def _left_by_another_life(bed: Bed, web: str) -> set[str]:
     return {left}
 
 
+def _other_uid(web: str) -> str:
+    """Checks run side by side on one cluster. With a shared UID, they would answer and block each other's probes."""
+    return sha256(web.encode()).hexdigest()[:16]
+
+
 @asynccontextmanager
-async def _kept_by_another(bed: Bed) -> AsyncIterator[None]:
-    """A living skep answers for whatever somebody asks about."""
+async def _kept_by_another(bed: Bed, web: str) -> AsyncIterator[None]:
+    """Answer the ownership probes for this workload, as a running skep would."""
 
     async def answer() -> None:
         while True:
             for engine in bed.engines:
-                for network in await engine.networks():
-                    if network.name.startswith(PREFIX):
-                        await engine.remove_network(network.id)
+                with suppress(SkepError):  # the prober may remove the network at the same moment
+                    for network in await engine.networks():
+                        if network.name == PREFIX + _other_uid(web):
+                            await engine.remove_network(network.id)
             await bed.clock.sleep(0.5)
 
     answering = asyncio.create_task(answer())
@@ -83,7 +91,7 @@ async def one_of_a_life_that_is_not_ours_is_neither_counted_nor_removed(bed: Bed
     """W21, W22: another owner's is ignored, while ours heal beside it and when ours go."""
     web = name()
     left = await _left_by_another_life(bed, web)
-    async with _kept_by_another(bed):
+    async with _kept_by_another(bed, web):
         await bed.apply(web, 2)
         assert len(set(await bed.runs(web, 3)) - left) == 2
         await bed.apply(web, 0)
@@ -103,12 +111,12 @@ async def a_name_under_which_somebody_left_containers_is_told_and_they_are_kept(
         view = await bed.view(web)
         return view is not None and any("another life" in words or web in words for words in _words(view))
 
-    async with _kept_by_another(bed):
+    async with _kept_by_another(bed, web):
         await bed.ask(web, 2)
         await bed.until(told, True)
     assert set(await bed.running(web)) == left
     document = f'{{"Name": "{web}", "Image": "{IMAGE}", "Count": 2, "Cluster": "{bed.cluster}"}}'
-    async with _kept_by_another(bed):
+    async with _kept_by_another(bed, web):
         await bed.life.core.apply([SourceFile("contract", document)], "contract", ApplyOptions(adopt=True))
         await bed.converged(web)
     assert not left & set(await bed.runs(web, 2))
@@ -269,10 +277,10 @@ async def a_service_of_another_life_is_told_and_kept_until_it_is_adopted(bed: Be
     web, model = name(), name()
     await bed.apply(model, 1)
     made = await _service(bed, model)
-    labels = {**made.labels, "skep.workload": web, "skep.uid": "f" * 16}
+    labels = {**made.labels, "skep.workload": web, "skep.uid": _other_uid(web)}
     await bed.engines[0].create_service({**made.spec, "Name": web, "Labels": labels})
     theirs = await _service(bed, web)
-    async with _kept_by_another(bed):
+    async with _kept_by_another(bed, web):
         await bed.ask(web, 2)
         await bed.until(lambda: _is_told_of_a_conflict(bed, web), True)
         await bed.delete(web)
@@ -291,10 +299,10 @@ async def a_service_that_another_skep_took_over_is_not_fought_for(bed: Bed) -> N
     web = name()
     await bed.apply(web, 1)
     ours = await _service(bed, web)
-    labels = {**ours.labels, "skep.uid": "f" * 16}
+    labels = {**ours.labels, "skep.uid": _other_uid(web)}
     await bed.engines[0].update_service(ours.id, ours.version, {**ours.spec, "Labels": labels})
     theirs = await _service(bed, web)
-    async with _kept_by_another(bed):
+    async with _kept_by_another(bed, web):
         await bed.ask(web, 3)
         await bed.until(lambda: _is_told_of_a_conflict(bed, web), True)
         await bed.delete(web)

@@ -276,8 +276,9 @@ def deploy_as_planned(stack: Stack, *options: str) -> Any:
 
 
 def object_names(stack: Stack) -> set[str]:
-    listing = ("ls", "--format", "{{.Name}}", "--filter", f"name={stack.name}_")
-    return {name for kind in ("network", "config", "secret") for name in stack.docker(kind, *listing).split()}
+    """Docker's own name filter misses an overlay network unless the manager runs a task on it (moby#38169)."""
+    listings = [stack.docker(kind, "ls", "--format", "{{.Name}}") for kind in ("network", "config", "secret")]
+    return {name for listing in listings for name in listing.split() if name.startswith(f"{stack.name}_")}
 
 
 def assert_other_tools_find(stack: Stack) -> None:

@@ -24,7 +24,8 @@ OPTIONS: dict[str, Any] = {
     "Stdin": True,
     "StopSignal": "SIGINT",
     "Capabilities": {"Drop": ["ALL"], "Add": ["kill"]},
-    "Ulimits": {"nofile": {"Soft": 500, "Hard": 600}, "core": 0},
+    # Not nofile: runc's Go runtime raises that soft limit in a race (runc#4195).
+    "Ulimits": {"locks": {"Soft": 500, "Hard": 600}, "core": 0},
     "Sysctls": ["net.core.somaxconn=777"],
     "Logging": {"Driver": "local", "Options": {"max-size": "1m"}},
     "DNS": {"Servers": ["127.0.0.53"], "Search": ["shop.test"], "Options": ["attempts:1"]},
@@ -61,7 +62,7 @@ EFFECTS = {
     "grep ' / ' /proc/mounts": " ro,",
     "readlink /proc/1/fd/0": "/dev/pts/",
     "grep CapBnd /proc/1/status": "0000000000000020",
-    "echo $(ulimit -Sn) $(ulimit -Hn)": "500 600",
+    "echo $(grep locks /proc/1/limits)": "500 600",
     "cat /proc/sys/net/core/somaxconn": "777",
     "grep ^search /etc/resolv.conf": "shop.test",
     "grep ^options /etc/resolv.conf": "attempts:1",
