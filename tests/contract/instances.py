@@ -247,4 +247,6 @@ KINDS: list[Kind] = [
     Kind("docker", _docker, ("host_engine", "node_image"), (pytest.mark.docker,)),
 ]
 if newer.can_be_built():
-    KINDS.append(Kind("docker-newer", _docker_newer, ("host_engine", "newer_node_image"), (pytest.mark.docker,)))
+    KINDS.append(
+        Kind("docker-newer", _docker_newer, ("host_engine", "newer_node_image"), (pytest.mark.docker, pytest.mark.slow))
+    )

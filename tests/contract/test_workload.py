@@ -277,12 +277,14 @@ def test_on_one_engine(check: Check, on_one: OnReal) -> None:
 
 @pytest.mark.docker
 @pytest.mark.parametrize("check", [*EVERY, *GLOBAL_CHECKS], ids=named)
+@pytest.mark.slow
 def test_on_three_engines(check: Check, on_three: OnReal) -> None:
     on_three(check)
 
 
 @pytest.mark.docker
 @pytest.mark.parametrize("check", EVERY, ids=named)
+@pytest.mark.slow
 def test_behind_a_classic_swarm_manager(check: Check, on_classic: OnReal) -> None:
     on_classic(check)
 

@@ -195,7 +195,7 @@ async def _service(manager: DockerEngine) -> None:
         await manager.remove_service(service)
 
 
-@pytest.mark.parametrize("image", ["node_image", "newer_node_image"])
+@pytest.mark.parametrize("image", ["node_image", pytest.param("newer_node_image", marks=pytest.mark.slow)])
 async def test_nodes_services_and_tasks_of_a_swarm(
     image: str, host_engine: HostEngine, request: pytest.FixtureRequest
 ) -> None:

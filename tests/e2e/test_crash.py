@@ -76,9 +76,9 @@ def a_container_runs(world: World) -> bool:
     [
         pytest.param((specs_are_stored, a_machine_has_the_image), marks=pytest.mark.slow),
         pytest.param((a_network_is_made, the_swarm_is_formed), marks=pytest.mark.slow),
-        (a_disk_is_made, a_worker_has_joined),
+        pytest.param((a_disk_is_made, a_worker_has_joined), marks=pytest.mark.slow),
         (a_machine_is_made, the_service_is_made),
-        (an_engine_answers, a_container_runs),
+        pytest.param((an_engine_answers, a_container_runs), marks=pytest.mark.slow),
     ],
     ids=lambda moments: "-and-".join(moment.__name__ for moment in moments),
 )

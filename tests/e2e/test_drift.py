@@ -27,8 +27,8 @@ def declared(service):
     "change",
     [
         ("--no-resolve-image", "--image", "nobody/has-this:1"),
-        ("--env-add", "BY=hand"),
-        ("--replicas", "2"),
+        pytest.param(("--env-add", "BY=hand"), marks=pytest.mark.slow),
+        pytest.param(("--replicas", "2"), marks=pytest.mark.slow),
     ],
     ids=" ".join,
 )

@@ -93,7 +93,12 @@ def test_f1_one_of_five_that_is_killed_is_made_anew_and_only_that_one(bench: Ben
 
 @pytest.mark.parametrize(
     ("path", "number", "answered"),
-    [(CREATE, 0, False), (CREATE, 4, True), (START, 0, True), (START, 6, False)],
+    [
+        pytest.param(CREATE, 0, False, marks=pytest.mark.slow),
+        (CREATE, 4, True),
+        pytest.param(START, 0, True, marks=pytest.mark.slow),
+        pytest.param(START, 6, False, marks=pytest.mark.slow),
+    ],
     ids=["create-0-before", "create-4-after", "start-0-after", "start-6-before"],
 )
 def test_f3_killed_at_a_call_of_a_scale_from_0_to_10_it_makes_exactly_10(
@@ -115,10 +120,10 @@ def test_f3_killed_at_a_call_of_a_scale_from_0_to_10_it_makes_exactly_10(
     ("fault", "path", "made"),
     [
         (lost, CREATE, 8),
-        (lost, START, 8),
-        (dropped, CREATE, 8),
-        (delayed(1.0), CREATE, 8),
-        (refused(500, "no space left on device"), CREATE, 8),
+        pytest.param(lost, START, 8, marks=pytest.mark.slow),
+        pytest.param(dropped, CREATE, 8, marks=pytest.mark.slow),
+        pytest.param(delayed(1.0), CREATE, 8, marks=pytest.mark.slow),
+        pytest.param(refused(500, "no space left on device"), CREATE, 8, marks=pytest.mark.slow),
         (refused(500, "no space left on device"), START, 11),
     ],
     ids=["lost-create", "lost-start", "dropped-create", "slow-create", "500-create", "500-start"],
@@ -176,6 +181,7 @@ def lasts(request: pytest.FixtureRequest, ends: dict[Lasting, Ends]) -> Ends:
 
 
 @lasting(lasting_faults.a_creation_is_made_and_never_answered)
+@pytest.mark.slow
 def test_f4_a_creation_that_is_never_answered_is_looked_for_and_adopted(lasts: Ends) -> None:
     lasts()
 
@@ -191,11 +197,13 @@ def test_f8_deaths_while_the_stream_of_events_is_cut_are_found_without_it(lasts:
 
 
 @lasting(lasting_faults.no_event_arrives)
+@pytest.mark.slow
 def test_f8_deaths_that_no_event_tells_of_are_found_by_looking(lasts: Ends) -> None:
     lasts()
 
 
 @lasting(lists_are_a_minute_old)
+@pytest.mark.slow
 def test_f9_lists_of_a_minute_ago_make_nothing_double_and_leave_nothing(lasts: Ends) -> None:
     lasts()
 
@@ -206,11 +214,13 @@ def test_f10_lost_engines_are_made_up_for_and_what_is_too_much_goes_when_they_ar
 
 
 @lasting(a_worker_of_a_swarm_is_lost)
+@pytest.mark.slow
 def test_f10_a_lost_worker_of_a_swarm_is_made_up_for_and_its_return_takes_nothing(lasts: Ends) -> None:
     lasts()
 
 
 @lasting(lasting_faults.a_roll_never_gets_well)
+@pytest.mark.slow
 def test_f11_a_roll_that_never_gets_well_is_told_and_spares_what_serves(lasts: Ends) -> None:
     lasts()
 
@@ -221,15 +231,18 @@ def test_f11_a_roll_that_fails_is_undone_by_a_new_revision(lasts: Ends) -> None:
 
 
 @lasting(lasting_faults.a_rollback_fails)
+@pytest.mark.slow
 def test_f11_a_rollback_that_fails_stays_paused(lasts: Ends) -> None:
     lasts()
 
 
 @lasting(lasting_faults.most_of_the_engines_fall_silent_at_once)
+@pytest.mark.slow
 def test_w36_where_most_engines_fall_silent_at_once_nothing_is_replaced(lasts: Ends) -> None:
     lasts()
 
 
 @lasting(a_creation_falls_out_of_an_old_list_and_skep_is_killed)
+@pytest.mark.slow
 def test_f9_a_new_life_waits_for_lists_as_old_as_a_classic_swarm_managers(lasts: Ends) -> None:
     lasts()

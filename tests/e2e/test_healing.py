@@ -37,6 +37,7 @@ def test_a_worker_that_was_killed_is_started_with_its_disk(world: World) -> None
     assert node_ids(world) == nodes
 
 
+@pytest.mark.slow
 def test_a_worker_whose_container_was_removed_is_made_again_on_its_disk(world: World) -> None:
     workers, nodes = world.machines("workers"), node_ids(world)
     with phase("a worker's container removed: to 3 Ready and 5 running"):
@@ -60,6 +61,7 @@ def test_a_worker_that_was_removed_with_its_disk_is_replaced_and_leaves_no_node(
     assert len(nodes & node_ids(world)) == 2
 
 
+@pytest.mark.slow
 def test_the_only_manager_that_was_killed_is_started_and_the_swarm_is_as_before(world: World) -> None:
     managers, nodes, swarm = world.machines("managers"), node_ids(world), world.swarm()
     services = {name: service["ID"] for name, service in world.services().items()}

@@ -167,6 +167,7 @@ def test_the_document_works_as_it_is_written(site: Site) -> None:
     destroy(site)
 
 
+@pytest.mark.slow
 def test_workers_before_managers_heal_by_themselves(site: Site) -> None:
     """infrakit-compat.md 6, 7 #4: the mistake that the document invites. InfraKit said nothing of it but in a log."""
     for command in (GROUP, VANILLA, VAGRANT, SWARM):

@@ -111,6 +111,7 @@ def test_a_group_is_rolled_to_new_machines_and_leaves_no_node(world: World) -> N
     assert world.memberships() == {node["ID"] for node in world.nodes()}
 
 
+@pytest.mark.slow
 def test_new_machines_and_a_new_image_in_one_apply_do_not_get_in_each_others_way(world: World) -> None:
     """What the drains of a roll stop early would fail an update that had begun."""
     skep, before = world.skep, {machine.name for machine in world.machines("workers")}

@@ -149,7 +149,7 @@ def _noise(bytes_: int) -> CommittedGroup:
     return CommittedGroup("noise", RawJson(json.dumps({"noise": text}).encode()))
 
 
-@pytest.mark.parametrize("image", ["node_image", "newer_node_image"])
+@pytest.mark.parametrize("image", ["node_image", pytest.param("newer_node_image", marks=pytest.mark.slow)])
 async def test_a_label_of_the_largest_size_is_kept_and_the_swarms_spec_with_it(
     image: str, host_engine: HostEngine, request: pytest.FixtureRequest
 ) -> None:
