@@ -18,7 +18,8 @@ from pathlib import Path
 import pytest
 
 from skep.api.routes import create_api
-from skep.api.server import ApiServer, listen_unix, removed_at_exit, user
+from skep.api.server import ApiServer
+from skep.api.unix_sockets import listen_unix, removed_at_exit, user
 from skep.model.errors import RefusedError, UnavailableError
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import Running, running

@@ -11,7 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.server import SEND_BYTES, ServerTimeouts
+from skep.api.server import ServerTimeouts
+from skep.api.unix_sockets import SEND_BYTES
 from skep.model.state import Event
 from skep.specs.parse import SourceFile, prepared
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble

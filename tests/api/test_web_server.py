@@ -16,7 +16,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 
 from skep.api import web_files, web_server
 from skep.api.access import VIEWER_ROUTES, Role
-from skep.api.server import user
+from skep.api.unix_sockets import user
 from skep.api.web_keys import KEY_FILE
 from skep.api.web_server import WebServer, socket_owner
 from skep.model.errors import InvalidError, RefusedError, UnavailableError

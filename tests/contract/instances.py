@@ -17,8 +17,9 @@ import pytest
 from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.infrakit.plugin_server import answer_on, plugin_socket
 from skep.infrakit.remote_plugins import PluginFolder
-from skep.infrakit.rpc_server import answer_on, instance_methods, plugin_socket, rpc_app
+from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.model.errors import InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
 from skep.plugins.cloud.instances import CloudInstances

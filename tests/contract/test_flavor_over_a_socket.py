@@ -5,8 +5,9 @@ import time
 from pathlib import Path
 from random import Random
 
+from skep.infrakit.plugin_server import answer_on, plugin_socket
 from skep.infrakit.remote_plugins import PluginFolder
-from skep.infrakit.rpc_server import answer_on, flavor_methods, plugin_socket, rpc_app
+from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from tests.contract.test_flavor import Stage, a_swarm_lives
 from tests.sim.world import World
 

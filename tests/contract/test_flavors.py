@@ -11,8 +11,9 @@ from random import Random
 import pytest
 
 from skep.clock import SystemClock
+from skep.infrakit.plugin_server import answer_on, plugin_socket
 from skep.infrakit.remote_plugins import PluginFolder
-from skep.infrakit.rpc_server import answer_on, flavor_methods, plugin_socket, rpc_app
+from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.model.errors import InvalidError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec

@@ -12,10 +12,7 @@ from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
-from starlette.types import ASGIApp
-
-from skep.api.server import ServerTimeouts
-from skep.infrakit.rpc_server import PATIENCE, serve_plugin
+from skep.infrakit.plugin_server import PATIENCE, Application, Timeouts, answer_on, plugin_socket
 
 DEADLINE_S = 30
 NAME = "instance-double"
@@ -36,7 +33,7 @@ class Answer:
 class PluginServer:
     """Runs until `stop`; it raises what made it fail."""
 
-    def __init__(self, app: ASGIApp, folder: Path, patience: ServerTimeouts = PATIENCE) -> None:
+    def __init__(self, app: Application, folder: Path, patience: Timeouts = PATIENCE) -> None:
         self.path = folder / NAME
         self._app, self._folder, self._patience = app, folder, patience
         self._failed: BaseException | None = None
@@ -45,7 +42,8 @@ class PluginServer:
     async def _serve(self) -> None:
         self._loop, self._stop = asyncio.get_running_loop(), asyncio.Event()
         try:
-            await serve_plugin(NAME, self._app, self._folder, self._stop, self._patience)
+            with plugin_socket(NAME, self._folder) as listener:
+                await answer_on(listener, self._app, self._stop, self._patience)
         except BaseException as error:
             self._failed = error
 
@@ -122,7 +120,7 @@ def answer_of(connection: socket.socket) -> Answer:
 
 
 @contextmanager
-def plugin_running(app: ASGIApp, folder: Path, patience: ServerTimeouts = PATIENCE) -> Iterator[PluginServer]:
+def plugin_running(app: Application, folder: Path, patience: Timeouts = PATIENCE) -> Iterator[PluginServer]:
     server = PluginServer(app, folder, patience)
     server.start()
     try:

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from skep.api.server import ServerTimeouts
+from skep.infrakit.plugin_server import Timeouts
 from skep.infrakit.rpc_server import flavor_methods, group_methods, instance_methods, rpc_app
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from tests.infrakit.plugin_doubles import GroupsDouble, InstancesDouble
@@ -46,7 +46,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PluginServer]:
         flavor_methods(VanillaFlavor()),
         group_methods(GroupsDouble(commit="Managing 1 instances")),
     )
-    with plugin_running(app, tmp_path_factory.mktemp("p"), ServerTimeouts(request_s=5)) as server:
+    with plugin_running(app, tmp_path_factory.mktemp("p"), Timeouts(request_s=5)) as server:
         yield server
 
 
@@ -144,7 +144,7 @@ def test_who_has_said_all_may_close_that_side(tmp_path: Path) -> None:
 @pytest.mark.parametrize("length", [1, 20, WHOLE.index(b"\r\n\r\n"), len(WHOLE) - 10])
 def test_half_a_request_and_silence_is_ended_in_words(length: int, tmp_path: Path) -> None:
     app = rpc_app(instance_methods(InstancesDouble()))
-    with plugin_running(app, tmp_path, ServerTimeouts(request_s=0.2)) as server, server.connect() as connection:
+    with plugin_running(app, tmp_path, Timeouts(request_s=0.2)) as server, server.connect() as connection:
         connection.sendall(WHOLE[:length])
         assert answer_of(connection).status == 408
 

@@ -69,7 +69,7 @@ def _post(plugin: Running, body: bytes) -> Answer:
 
 
 def test_what_is_just_large_enough_is_a_call_and_one_byte_more_is_told(plugin: Running) -> None:
-    body = _provision(16 * MIB - len(_provision(0)))
+    body = _provision(15 * MIB).ljust(16 * MIB)
     before = _forget_peak(plugin)
     assert b'"ID"' in _post(plugin, body).body
     assert _peak_bytes(plugin) - before < 12 * 16 * MIB

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.api.server import ServerTimeouts
+from skep.infrakit.plugin_server import Timeouts
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.model.errors import BugError, Fault, InvalidError, RefusedError, RejectedError, UnavailableError
 from tests.infrakit.plugin_doubles import InstancesDouble
@@ -112,7 +112,7 @@ def test_a_body_in_chunks_is_a_body(plugin: PluginServer) -> None:
 def test_a_connection_may_wait_for_its_first_call(instances: InstancesDouble, tmp_path: Path) -> None:
     """Go opens connections that it uses later. One that got a 408 meanwhile would fail its first call."""
     app = rpc_app(instance_methods(instances))
-    with plugin_running(app, tmp_path, ServerTimeouts(request_s=0.1)) as server, server.connect() as silent:
+    with plugin_running(app, tmp_path, Timeouts(request_s=0.1)) as server, server.connect() as silent:
         with server.connect() as half:  # ended after the time that the silent one has waited as well
             half.sendall(b"POST / HTTP/1.1\r\n")
             assert answer_of(half).status == 408
@@ -293,7 +293,7 @@ def test_what_takes_longer_than_the_grace_is_told_so(instances: InstancesDouble,
 
     instances.answers["destroy"] = forever
     with ThreadPoolExecutor(1) as pool:
-        with plugin_running(rpc_app(instance_methods(instances)), tmp_path, ServerTimeouts(grace_s=1)) as server:
+        with plugin_running(rpc_app(instance_methods(instances)), tmp_path, Timeouts(grace_s=1)) as server:
             waiting = pool.submit(server.post, CALL)
             assert begun.wait(10)
         assert waiting.result(10).error == (

@@ -17,7 +17,8 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import WEBSOCKET, Role, foreign_page, is_for_viewers, opens_page
 from skep.api.errors import Problem, problem_response
-from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address, user
+from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
+from skep.api.unix_sockets import user
 from skep.api.web_files import WebFiles, is_file_request
 from skep.api.web_keys import Grant, WebKeys
 from skep.model.errors import RefusedError, UnavailableError

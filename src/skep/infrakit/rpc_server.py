@@ -5,25 +5,19 @@ tokens (G21).
 """
 
 import asyncio
-import secrets
-import socket
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+import os
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 import structlog
-from starlette.requests import ClientDisconnect
-from starlette.types import ASGIApp, Receive, Scope, Send
 
-from skep.api.errors import Problem
-from skep.api.server import PeerProtocol, ServerTimeouts, listen_unix, removed_at_exit, serve_on
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import INVALID_REQUEST, SERVER_ERROR, Refusal, Request, decode_request, error, result
+from skep.infrakit.plugin_server import Answer, Application
 from skep.infrakit.ports import GroupPlugin
 from skep.infrakit.rpc_messages import Interface, hello_result, implements_result, read_nothing, types_result
-from skep.model.errors import BugError, Fault, InvalidError, RefusedError, SkepError, UnavailableError
+from skep.model.errors import BugError, Fault, InvalidError, SkepError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
@@ -31,76 +25,9 @@ from skep.model.state import Phase
 from skep.ports import DrainRequest, FlavorPlugin, InstancePlugin
 from skep.specs.go_json import GoDecodeError, GoTypeError, items, kind_of, quoted, written
 
-# --- Limits on request bodies
-
-BODY_BYTES_MAX = 16 * 1024 * 1024
-"""Ample for a machine's Init, which a cloud may limit to 16 KiB."""
-
 COMMAS_MAX = 200_000
 """Limits the number of JSON values: parsing four million in 16 MiB took 1.4 GiB and blocked the server for 20 s. A spec
 has a few hundred. Commas in strings count too."""
-
-HELD_BYTES_MAX = 64 * 1024 * 1024
-"""Total size of the bodies in progress: 500 machines with 128 KiB each."""
-
-
-class BodyRefusedError(Exception):
-    """A body exceeds a limit. `status` is the HTTP status to return."""
-
-    def __init__(self, status: int, words: str) -> None:
-        self.status = status
-        super().__init__(words)
-
-
-class Bodies:
-    """Reads request bodies. Each counts against the total limit until its call ends."""
-
-    def __init__(self) -> None:
-        self._held = 0
-
-    @asynccontextmanager
-    async def read(self, scope: Scope, receive: Receive) -> AsyncIterator[bytes]:
-        """The whole body. Raises ClientDisconnect if it is incomplete.
-
-        Raises BodyRefusedError over a limit. The rest is then discarded, so that the client can read the response.
-        """
-        parts: list[bytes] = []
-        taken = 0
-        try:
-            _check(_content_length(scope), self._held)
-            more = True
-            while more:
-                message = await receive()
-                if message["type"] == "http.disconnect":
-                    raise ClientDisconnect
-                part: bytes = message.get("body", b"")
-                taken += len(part)
-                self._held += len(part)
-                _check(taken, self._held)
-                parts.append(part)
-                more = message.get("more_body", False)
-            body = b"".join(parts)
-            parts.clear()
-            if body.count(b",") > COMMAS_MAX:
-                raise BodyRefusedError(413, f"the request has more than {COMMAS_MAX} values")
-            yield body
-        finally:
-            self._held -= taken
-
-
-def _check(size: int, held: int) -> None:
-    if size > BODY_BYTES_MAX:
-        raise BodyRefusedError(413, "the request is larger than 16 MiB")
-    if held > HELD_BYTES_MAX:
-        raise BodyRefusedError(503, "too many large requests at once: try again in a moment")
-
-
-def _content_length(scope: Scope) -> int:
-    """Content-Length, or 0 if missing. The parser has already validated it."""
-    return next((int(value) for name, value in scope["headers"] if name == b"content-length"), 0)
-
-
-# --- The ASGI application
 
 log = structlog.get_logger()
 
@@ -136,14 +63,7 @@ class Service:
     methods: Mapping[str, AnyMethod]
 
 
-@dataclass(frozen=True, slots=True)
-class _Answer:
-    status: int
-    body: bytes
-    type: bytes = b"application/json"
-
-
-def rpc_app(*services: Service) -> ASGIApp:
+def rpc_app(*services: Service) -> Application:
     """An application that serves these interfaces at any path."""
     return _App({one.name: one.methods for one in (*services, *_handshakes(services))})
 
@@ -172,24 +92,24 @@ def _constant(value: RawJson) -> Method[None]:
 class _App:
     def __init__(self, services: Mapping[str, Mapping[str, AnyMethod]]) -> None:
         self._services = services
-        self._bodies = Bodies()
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        try:
-            await _send(send, _refused(scope) or await self._answered(scope, receive))
-        except ClientDisconnect:  # incomplete body: nothing was done
-            return
+    def check(self, method: str, content_type: bytes) -> Answer | None:
+        """gorilla/rpc's response to a wrong HTTP method or content type; otherwise None."""
+        if method != "POST":
+            return _plain(405, f"rpc: POST method required, received {method}")
+        kind = content_type.split(b";", 1)[0].strip().decode("latin-1")
+        if kind.lower() not in ("", "application/json"):
+            return _plain(415, f"rpc: unrecognized Content-Type: {kind}")
+        return None
 
-    async def _answered(self, scope: Scope, receive: Receive) -> _Answer:
-        try:
-            async with self._bodies.read(scope, receive) as body:
-                request = decode_request(body)
-                del body
-                if isinstance(request, Refusal):
-                    return _Answer(200, request.body)
-                return _Answer(200, await self._call(request, scope["state"].get("peer", "")))
-        except BodyRefusedError as fault:
-            return _Answer(fault.status, error(b"null", SERVER_ERROR, str(fault)))
+    def refusal(self, status: int, words: str) -> Answer:
+        return Answer(status, error(b"null", SERVER_ERROR, words))
+
+    async def answer(self, body: bytes, who: str) -> Answer:
+        if body.count(b",") > COMMAS_MAX:
+            return self.refusal(413, f"the request has more than {COMMAS_MAX} values")
+        request = decode_request(body)
+        return Answer(200, request.body if isinstance(request, Refusal) else await self._call(request, who))
 
     async def _call(self, request: Request, who: str) -> bytes:
         """The body to send; empty for a call that wants no answer."""
@@ -248,26 +168,8 @@ def _read_either(method: Method[T], params: RawJson) -> T:
         raise GoTypeError(params, "", "[1]interface {}") from fault
 
 
-def _refused(scope: Scope) -> _Answer | None:
-    """gorilla/rpc's response to a wrong HTTP method or content type; otherwise None."""
-    if scope["method"] != "POST":
-        return _plain(405, f"rpc: POST method required, received {scope['method']}")
-    given = next((value for name, value in scope["headers"] if name == b"content-type"), b"")
-    kind = given.split(b";", 1)[0].strip().decode("latin-1")
-    if kind.lower() not in ("", "application/json"):
-        return _plain(415, f"rpc: unrecognized Content-Type: {kind}")
-    return None
-
-
-def _plain(status: int, text: str) -> _Answer:
-    return _Answer(status, text.encode(), b"text/plain; charset=utf-8")
-
-
-async def _send(send: Send, answer: _Answer) -> None:
-    length = str(len(answer.body)).encode()
-    headers = [(b"content-type", answer.type), (b"content-length", length)]
-    await send({"type": "http.response.start", "status": answer.status, "headers": headers})
-    await send({"type": "http.response.body", "body": answer.body})
+def _plain(status: int, text: str) -> Answer:
+    return Answer(status, text.encode(), b"text/plain; charset=utf-8")
 
 
 def _words(fault: SkepError) -> str:
@@ -276,7 +178,7 @@ def _words(fault: SkepError) -> str:
 
 
 def _incident(fault: Exception, method: str) -> str:
-    incident = secrets.token_hex(4)
+    incident = os.urandom(4).hex()
     log.error("a call failed", incident=incident, method=method, exc_info=fault)
     return f"internal error (incident {incident}): a bug in skep; search the plugin's log for this ID"
 
@@ -377,70 +279,3 @@ def group_methods(plugin: GroupPlugin) -> Service:
         "InspectGroups": Method(rpc_messages.read_nothing, inspect),
     }
     return Service("Group", ("0.1.0",), "0.1.1", methods)
-
-
-# --- The plugin's socket (infrakit-compat.md 1.5, 2.1)
-
-PATIENCE = ServerTimeouts(idle_s=3600, grace_s=10)
-"""Go clients poll over long-lived connections. The grace period is the same as InfraKit's."""
-
-
-class PluginProtocol(PeerProtocol):
-    """Gives the first request as long as later ones, because Go clients open spare connections."""
-
-    serves_websockets = False
-
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        super().connection_made(transport)
-        self._stop_clock()
-
-    def on_headers_complete(self) -> None:
-        """Refuses upgrades, because the parser would treat the body as another protocol."""
-        upgrade = self.parser.should_upgrade()
-        if upgrade:
-            words = "this server supports only HTTP/1.1: omit the Upgrade header"
-            self.scope["state"]["refused"] = (501, Problem(words, "Invalid"))
-        super().on_headers_complete()
-        if upgrade:
-            self.cycle.keep_alive = False
-
-    def eof_received(self) -> bool:  # type: ignore[override]
-        """Responds after a half-close if the request is complete, and rejects it otherwise."""
-        cycle = self.cycle
-        if cycle is not None and not cycle.response_complete and not self._in_body:
-            cycle.keep_alive = False
-            return True
-        if self._deadline is not None:
-            self._refuse(400, Problem("the request is incomplete", "Invalid"))
-        return False
-
-
-@contextmanager
-def plugin_socket(name: str, folder: Path) -> Iterator[socket.socket]:
-    """Listens on `folder/name`, creating the folder if needed, and removes the socket on exit.
-
-    Clients wait until serving starts. Raises RefusedError if the name is invalid or another process has it (G16).
-    """
-    if name in ("", ".", "..") or "/" in name or "\0" in name:
-        raise RefusedError(f"the plugin name {name!r} is not a valid file name: set --name")
-    try:
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    except OSError as error:
-        raise UnavailableError(f"can't create the plugin directory {folder}: {error.strerror}") from error
-    with listen_unix(folder / name, "--name") as listener, removed_at_exit(folder / name):
-        yield listener
-
-
-async def answer_on(
-    listener: socket.socket, app: ASGIApp, stop: asyncio.Event, patience: ServerTimeouts = PATIENCE
-) -> None:
-    """Serves until `stop`, then gives running calls a grace period."""
-    await serve_on(listener, app, PluginProtocol, patience, stop)
-
-
-async def serve_plugin(
-    name: str, app: ASGIApp, folder: Path, stop: asyncio.Event, patience: ServerTimeouts = PATIENCE
-) -> None:
-    """Opens the plugin's socket and serves until `stop`."""
-    with plugin_socket(name, folder) as listener:
-        await answer_on(listener, app, stop, patience)

@@ -4,8 +4,7 @@ import asyncio
 import os
 from contextlib import AsyncExitStack
 
-from starlette.types import ASGIApp
-
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
@@ -17,7 +16,7 @@ from skep.settings.folders import plugins_folder
 def main(name: str, log: int) -> None:
     """Serve until stopped."""
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         plugins = PluginFolder(plugins_folder(os.environ))
         stack.push_async_callback(plugins.close)
         return rpc_app(flavor_methods(ComboFlavor(plugins, name, lenient=True)))

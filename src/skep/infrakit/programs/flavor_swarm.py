@@ -7,12 +7,12 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import click
-from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.docker.routes import Access, docker_folder
 from skep.http_client import UrlFetch
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import DEFAULT_HOST, default_folder, plugin_command, run, tls_files, tls_options
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.model.engine import TlsFiles
@@ -74,7 +74,7 @@ def main(
     tls = SharedTlsFiles(files) if files else {}
     folder = state_dir or default_folder(f"skep/{name}", "--state-dir")
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         clock = SystemClock()
         engines = DockerEngines(access=Access(tls, docker_folder(os.environ, home_or_root())))
         stack.push_async_callback(engines.close)

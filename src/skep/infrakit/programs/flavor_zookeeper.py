@@ -3,8 +3,7 @@
 import asyncio
 from contextlib import AsyncExitStack
 
-from starlette.types import ASGIApp
-
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.plugins.flavors.zookeeper import ZookeeperFlavor
@@ -14,7 +13,7 @@ from skep.plugins.flavors.zookeeper import ZookeeperFlavor
 def main(name: str, log: int) -> None:
     """Serve until stopped."""
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         return rpc_app(flavor_methods(ZookeeperFlavor(lenient=True)))
 
     run(name, log, serve)

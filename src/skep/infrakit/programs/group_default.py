@@ -13,7 +13,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import click
-from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
 from skep.controller.clusters import ClusterRegistry
@@ -21,6 +20,7 @@ from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import Wakeups
 from skep.infrakit.group_plugin import CommittedGroups
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import Duration, default_folder, plugin_command, run
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import group_methods, rpc_app
@@ -98,7 +98,7 @@ def main(
     folder = state_dir or default_folder(f"skep/{name}", "--state-dir")
     options = replace(_options(poll_interval, max_parallel or BURST_MAX), own_machine=self_logical_id)
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         clock = SystemClock()
         kept: Store = SqliteStore(folder / "skep.db") if keeps else MemoryStore()
         stack.push_async_callback(kept.close)

@@ -6,9 +6,9 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import click
-from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.cloud.account import credentials, open_accounts
@@ -25,7 +25,7 @@ from skep.plugins.cloud.instances import CloudInstances
 def main(name: str, log: int, file: Path | None) -> None:
     """Serve until stopped."""
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         clock = SystemClock()
         accounts = open_accounts(credentials(os.environ, file), clock)
         for account in accounts.values():

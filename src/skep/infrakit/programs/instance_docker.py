@@ -6,12 +6,12 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import click
-from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
 from skep.docker.routes import Access, check_for_machines, docker_folder, find_engine, host_tls
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import default_folder, plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.docker.instances import DockerInstances
@@ -35,7 +35,7 @@ def main(name: str, log: int, host: str, controller: str, state_dir: Path | None
     """Serve until stopped."""
     folder = (state_dir or default_folder(f"skep/{name}", "--state-dir")).absolute()
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         stack.callback(StateLock(folder).release)
         instances = await _instances(stack, folder, host, controller or name, image)

@@ -5,8 +5,8 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import click
-from starlette.types import ASGIApp
 
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run, temporary_folder
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.file import FileInstances
@@ -23,7 +23,7 @@ from skep.plugins.file import FileInstances
 def main(name: str, log: int, folder: Path) -> None:
     """Serve until stopped."""
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         return rpc_app(instance_methods(FileInstances(folder)))
 
     run(name, log, serve)

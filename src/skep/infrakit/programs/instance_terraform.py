@@ -6,9 +6,9 @@ from contextlib import AsyncExitStack, suppress
 from pathlib import Path
 
 import click
-from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import default_folder, plugin_command, run, temporary_folder
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.terraform.folder import TerraformFolder
@@ -30,7 +30,7 @@ def main(name: str, log: int, folder: Path | None, program: str) -> None:
     """Serve until stopped. Migrates machines from the former default directory, $TMPDIR."""
     place = (folder or default_folder("terraform", "--dir")).absolute()
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         path = find_program(program, os.environ)
         if folder is None:
             await TerraformFolder(place, SystemClock()).migrate_from(Path(temporary_folder()))

@@ -6,9 +6,9 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import click
-from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.model.errors import NotFoundError
@@ -35,7 +35,7 @@ from skep.plugins.vagrant.process import Vagrant, find_vagrant
 def main(name: str, log: int, folder: Path, template: Path | None) -> None:
     """Serve until stopped. Vagrant inherits the environment, such as VAGRANT_DEFAULT_PROVIDER."""
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         vagrant = Vagrant(find_vagrant(os.environ))
         plugin = VagrantInstances(folder, SystemClock(), _read(template) if template else None, vagrant)
         stack.push_async_callback(plugin.close)

@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Any
 
 import click
-from starlette.types import ASGIApp
 
 from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.docker.routes import Access, docker_folder
 from skep.infrakit.manager import Manager
 from skep.infrakit.manager_state import FileGroupStore, FileLeadership, SwarmGroupStore, SwarmLeadership
+from skep.infrakit.plugin_server import Application
 from skep.infrakit.ports import GroupStore, Leadership
 from skep.infrakit.programs.program import (
     DEFAULT_HOST,
@@ -140,7 +140,7 @@ def swarm_mode(
 def _serve(context: click.Context, poll_interval_s: float, backing: Backing) -> None:
     name, plugin = _given(context, "name"), _given(context, "proxy_for_group")
 
-    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> ASGIApp:
+    async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         if plugin == name:
             raise InvalidError([Fault(f"--proxy-for-group {plugin} is this manager itself: name another group plugin")])
         plugins = PluginFolder(plugins_folder(os.environ))

@@ -12,10 +12,9 @@ from typing import Any
 
 import click
 import structlog
-from starlette.types import ASGIApp
 
 from skep import __version__
-from skep.infrakit.rpc_server import answer_on, plugin_socket
+from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
 from skep.logs import configure
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError
@@ -27,7 +26,7 @@ log = structlog.get_logger()
 LEVELS = ("critical", "critical", "error", "warning", "info", "debug")
 """Go's panic, fatal, error, warn, info and debug, by their numbers."""
 
-Serve = Callable[[AsyncExitStack, asyncio.Event], Awaitable[ASGIApp]]
+Serve = Callable[[AsyncExitStack, asyncio.Event], Awaitable[Application]]
 """Builds the application and registers its cleanup on the stack. The event is set when the program stops."""
 
 Main = Callable[..., None]
