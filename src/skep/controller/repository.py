@@ -5,6 +5,7 @@ are written with compare-and-set, records only under the leader's term.
 """
 
 import asyncio
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
@@ -14,10 +15,10 @@ from typing import TypeVar
 from weakref import WeakValueDictionary
 
 import msgspec
-import structlog
 
 from skep.controller import ledger
 from skep.controller.revisions import attribution, kept
+from skep.logs import log
 from skep.model.errors import (
     ConflictError,
     NotFoundError,
@@ -50,8 +51,6 @@ from skep.store.documents import (
     salvaged_record,
     spec_path,
 )
-
-log = structlog.get_logger()
 
 # --- Specs
 
@@ -633,4 +632,11 @@ class EventLog:
 
     def since(self, seq: int, key: str = "") -> tuple[Event, ...]:
         """Return the events after `seq`, oldest first, optionally of one key."""
-        return tuple(e for e in self._events if e.seq > seq and key in ("", e.key))
+        known = bisect_right(self._events, seq, key=lambda event: event.seq)
+        newer = islice(self._events, known, None) if seq < self.newest else ()
+        return tuple(event for event in newer if event.key == key) if key else tuple(newer)
+
+    @property
+    def newest(self) -> int:
+        """The number of the newest event, or 0."""
+        return self._next - 1
