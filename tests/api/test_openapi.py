@@ -11,7 +11,9 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from schemathesis.checks import CHECKS, load_all_checks
 
-from skep.api.routes import WAIT_S_MAX, create_api
+from skep.api.events import WAIT_S_MAX
+from skep.api.routes import create_api
+from skep.specs.schema import documented
 from skep.specs.workload import WorkloadDocument
 from tests.api.front_double import FrontDouble
 from tests.api.running import Running, running
@@ -110,7 +112,7 @@ SCALARS = st.none() | st.booleans() | NUMBERS | NAMES | st.sampled_from(["10s", 
 VALUES = st.recursive(
     SCALARS, lambda inner: st.lists(inner, max_size=3) | st.dictionaries(NAMES, inner, max_size=3), max_leaves=5
 )
-FIELDS = [str(field.alias) for field in WorkloadDocument.model_fields.values()]
+FIELDS = [documented(name) for name in WorkloadDocument.__struct_fields__]
 USUAL = st.fixed_dictionaries(
     {},
     optional={

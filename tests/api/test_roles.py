@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+from fastapi.routing import iter_route_contexts
 from starlette.routing import WebSocketRoute
 
 from skep.api.access import VIEWER_ROUTES, WEBSOCKET, Role, TlsPeer
@@ -15,7 +16,11 @@ from tests.api.tls_running import tls_running
 APP = create_api(FrontDouble())
 HTTP_ROUTES = {f"{method.upper()} {path}" for path, methods in APP.openapi()["paths"].items() for method in methods}
 HTTP_ROUTES |= {"GET /v1/openapi.json"}
-WEBSOCKETS = {f"{WEBSOCKET} {route.path}" for route in APP.routes if isinstance(route, WebSocketRoute)}
+WEBSOCKETS = {
+    f"{WEBSOCKET} {one.path}"
+    for one in iter_route_contexts(APP.routes)
+    if isinstance(one.original_route, WebSocketRoute)
+}
 
 
 def test_viewers_get_every_get_route_except_exec_and_commands() -> None:

@@ -395,7 +395,7 @@ def test_a_bad_request_is_told_what_is_wrong(
 
 
 def test_a_wrong_method_is_told_the_right_ones(shared: Running) -> None:
-    for path, methods in [("/v1/workloads/web", "DELETE, GET"), ("/v1/apply", "POST"), ("/status", "GET")]:
+    for path, methods in [("/v1/workloads/web", "DELETE, GET, HEAD"), ("/v1/apply", "POST"), ("/status", "GET, HEAD")]:
         answer = shared.ask("PATCH", path)
         assert (answer.status, answer.headers["allow"]) == (405, methods)
 

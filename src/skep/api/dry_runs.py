@@ -13,7 +13,7 @@ from skep.model.views import DryRun, PlanView
 
 def dry_run_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
     """POST /{name}/COMMAND/plan and GET /{name}/commands."""
-    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
+    router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
     view, with_body = answer(PlanView), problems(415)
 
     async def plan(name: str, request: DryRun) -> PlanView:

@@ -161,7 +161,8 @@ def _methods(request: Request) -> str:
     """All methods of a path, from the OpenAPI document. Starlette lists only those of the first matching route."""
     paths: dict[str, dict[str, Any]] = request.app.openapi()["paths"]
     found = (known for path, known in paths.items() if compile_path(path)[0].match(request.url.path))
-    return ", ".join(sorted(method.upper() for method in next(found, {})))
+    methods = {method.upper() for method in next(found, {})}
+    return ", ".join(sorted(methods | {"HEAD"} if "GET" in methods else methods))
 
 
 def problem_response(status: int, problem: Problem, headers: Mapping[str, str] | None = None) -> Response:
@@ -197,9 +198,19 @@ _WORDS = {
 }
 
 
+_SCHEMAS = "#/components/schemas/"
+
+
 def problems(*statuses: int) -> Responses:
-    """OpenAPI entries for these error statuses."""
-    return {status: {"model": answer(Problem), "description": _WORDS[status]} for status in sorted(statuses)}
+    """OpenAPI entries for these error statuses. With a model, FastAPI would build a serialiser per route and status."""
+    content = {"application/json": {"schema": {"$ref": f"{_SCHEMAS}Problem"}}}
+    return {status: {"content": content, "description": _WORDS[status]} for status in sorted(statuses)}
+
+
+def problem_schemas() -> dict[str, Any]:
+    """The OpenAPI schemas that `problems` refers to, by name."""
+    schema = answer(Problem).model_json_schema(ref_template=_SCHEMAS + "{model}", mode="serialization")
+    return {**schema.pop("$defs"), "Problem": schema}
 
 
 COMMON_ERRORS = problems(400, 403, 408, 413, 422, 431, 500, 503)

@@ -1,16 +1,16 @@
-"""The resumable stream of server-sent events."""
+"""The routes of events: a list, and a resumable stream of server-sent events."""
 
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
 import msgspec
-from fastapi import APIRouter, Header, Query, Request
+from fastapi import APIRouter, Header, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
 from skep.api.control_plane_api import ControlPlaneApi, until_stop
 from skep.api.errors import COMMON_ERRORS
-from skep.api.schemas import answer
+from skep.api.schemas import ENCODED_AT_ONCE, answer, answers, json_array, json_parts
 from skep.model.errors import SkepError
 from skep.model.state import Event
 
@@ -23,6 +23,9 @@ BATCH = 100
 """Events that are buffered for a slow client."""
 
 SEQ_MAX = 2**63 - 1
+
+WAIT_S_MAX = 60.0
+"""The longest long poll. Clients poll again, and the limit ends requests of clients that have gone."""
 
 _STREAM: dict[int | str, dict[str, Any]] = {
     200: {
@@ -40,16 +43,23 @@ class Gap:
     next: int
 
 
-def stream_router(front: ControlPlaneApi) -> APIRouter:
-    """GET /v1/events/stream."""
-    router = APIRouter(tags=["status"])
+def events_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /v1/events and /v1/events/stream."""
+    router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
-    @router.get(
-        "/events/stream",
-        operation_id="stream_events",
-        response_class=StreamingResponse,
-        responses=COMMON_ERRORS | _STREAM,
-    )
+    @router.get("", response_model=answers(Event), operation_id="events")
+    async def events(
+        request: Request,
+        since: Annotated[int, Query(ge=0, le=SEQ_MAX)] = 0,
+        wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0,
+        key: str = "",
+    ) -> Response:
+        found = await until_stop(request, front.events(since, wait_s, key)) or ()
+        if len(found) <= ENCODED_AT_ONCE:
+            return Response(await json_array(found) + b"\n", media_type="application/json")
+        return StreamingResponse(_json_line(found), media_type="application/json")
+
+    @router.get("/stream", operation_id="stream_events", response_class=StreamingResponse, responses=_STREAM)
     async def stream(
         request: Request,
         since: Annotated[int, Query(ge=0, le=SEQ_MAX)] = 0,
@@ -57,14 +67,26 @@ def stream_router(front: ControlPlaneApi) -> APIRouter:
         last_event_id: Annotated[int | None, Header(ge=0, le=SEQ_MAX)] = None,
     ) -> StreamingResponse:
         after = since if last_event_id is None else last_event_id
-        newest = max((event.seq for event in await front.events(0, 0)), default=0)
         return StreamingResponse(
-            _stream(request, front, after, key, newest),
+            _stream(request, front, after, key, await newest_event(front)),
             media_type="text/event-stream",
             headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},
         )
 
     return router
+
+
+async def newest_event(front: ControlPlaneApi) -> int:
+    """The number of the newest event, or 0."""
+    events = await front.events(0, 0)
+    return events[-1].seq if events else 0
+
+
+async def _json_line(events: Sequence[Event]) -> AsyncIterator[bytes]:
+    """A long list is serialised as the client reads it, so it takes little memory and other requests run meanwhile."""
+    async for part in json_parts(events):
+        yield part
+    yield b"\n"
 
 
 async def _stream(request: Request, front: ControlPlaneApi, after: int, key: str, newest: int) -> AsyncIterator[bytes]:

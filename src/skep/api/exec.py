@@ -7,7 +7,7 @@ from functools import partial
 from typing import Annotated
 
 import msgspec
-from fastapi import APIRouter, FastAPI, Response
+from fastapi import APIRouter, Response
 from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.control_plane_api import ControlPlaneApi
@@ -16,7 +16,7 @@ from skep.model.errors import DisconnectedError, Fault, InvalidError
 from skep.model.exec import ExecRequest, ExecTarget
 from skep.ports import Process
 
-PATH = "/v1/workloads/{name}/exec"
+PATH = "/{name}/exec"
 
 START_TIMEOUT_S = 30.0
 """Time for the client to send its first message. After that, a session has no timeout."""
@@ -51,8 +51,8 @@ class _Eof(msgspec.Struct, tag="eof", forbid_unknown_fields=True):
 _Control = _Start | _Resize | _Eof
 
 
-def add_exec_routes(app: FastAPI, front: ControlPlaneApi) -> None:
-    """Add the WebSocket, and a plain route that describes it in OpenAPI and answers requests without an upgrade."""
+def exec_router(front: ControlPlaneApi) -> APIRouter:
+    """The WebSocket, and a plain route that describes it in OpenAPI and answers requests without an upgrade."""
     router = APIRouter(tags=["workloads"], responses=COMMON_ERRORS | problems(404, 426))
 
     @router.get(PATH, operation_id="exec", status_code=101, response_class=Response, response_description="A WebSocket")
@@ -61,8 +61,8 @@ def add_exec_routes(app: FastAPI, front: ControlPlaneApi) -> None:
         problem = Problem("this path requires a WebSocket: use `skep exec`, or see docs/api.md", "UpgradeRequired")
         return problem_response(426, problem, {"Upgrade": "websocket"})
 
-    app.include_router(router)
-    app.router.add_websocket_route(PATH, partial(_serve, front))
+    router.add_websocket_route(PATH, partial(_serve, front))
+    return router
 
 
 async def _serve(front: ControlPlaneApi, socket: WebSocket) -> None:

@@ -41,7 +41,7 @@ def logs_router(front: ControlPlaneApi) -> APIRouter:
         default_response_class=StreamingResponse, responses=COMMON_ERRORS | problems(404, 502) | LOG_STREAM
     )
 
-    @router.get("/workloads/{name}/logs", operation_id="stream_logs", tags=["workloads"])
+    @router.get("/{name}/logs", operation_id="stream_logs", tags=["workloads"])
     async def logs(
         name: str,
         request: Request,

@@ -1,18 +1,21 @@
 """Prometheus metrics. Series exist per object and per cluster, never per container or machine."""
 
+import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 
+from fastapi import APIRouter, Response
+from fastapi.responses import PlainTextResponse
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, InfoMetricFamily, Metric
 from prometheus_client.registry import Collector
 
-from skep.api.control_plane_api import Info
+from skep.api.control_plane_api import ControlPlaneApi, Info
+from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT
+from skep.api.events import newest_event
 from skep.model.views import ClusterView, KeyView
-
-CONTENT_TYPE = CONTENT_TYPE_PLAIN_0_0_4
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")
 """The states of model.views.EngineView. Each is exported even if its count is 0."""
@@ -39,6 +42,27 @@ _KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
     ("skep_generation", "Generation of the object's spec.", lambda view: view.generation),
     ("skep_observed_generation", "Generation that was last reconciled.", lambda view: view.observed_generation),
 )
+
+
+def metrics_router(front: ControlPlaneApi) -> APIRouter:
+    """GET /metrics. The text of 10,000 workloads takes a second, so a thread writes it, for one client at a time."""
+    router, turn = APIRouter(tags=["health"], default_response_class=PlainTextResponse), asyncio.Lock()
+
+    @router.get("", operation_id="metrics", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
+    async def metrics() -> Response:
+        """All metrics in the Prometheus text format."""
+        async with turn:
+            text = await asyncio.to_thread(exposition, await _sample(front))
+        return Response(text, media_type=CONTENT_TYPE_PLAIN_0_0_4)
+
+    return router
+
+
+async def _sample(front: ControlPlaneApi) -> MetricsSample:
+    """A server that is not ready reports only on itself."""
+    if not front.is_ready():
+        return MetricsSample(front.info())
+    return MetricsSample(front.info(), True, await front.views(None), await front.clusters(), await newest_event(front))
 
 
 def exposition(reading: MetricsSample) -> bytes:

@@ -1,9 +1,8 @@
 """The overview's routes: one snapshot, and a resumable stream of a snapshot and its changes."""
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator
 from dataclasses import fields
-from operator import attrgetter
 from typing import Annotated, Any
 
 import msgspec
@@ -13,15 +12,12 @@ from fastapi.responses import StreamingResponse
 from skep.api.control_plane_api import ControlPlaneApi, until_stop
 from skep.api.errors import COMMON_ERRORS
 from skep.api.events import HEARTBEAT
-from skep.api.schemas import answer, json_name
+from skep.api.schemas import answer, json_array
 from skep.model.errors import SkepError
 from skep.model.overview import Overview, OverviewChange, RemovedItems
 
 HEARTBEAT_S = 5.0
 """Short, so that a screen soon notices a server that has stopped responding."""
-
-ENCODED_AT_ONCE = 1000
-"""Items that are serialised before yielding to the event loop: a few milliseconds of work."""
 
 _STREAM: dict[int | str, dict[str, Any]] = {
     200: {
@@ -30,20 +26,6 @@ _STREAM: dict[int | str, dict[str, Any]] = {
         "content": {"text/event-stream": {"schema": {"type": "string"}}},
     }
 }
-
-
-async def json_array(items: Sequence[Any]) -> bytes:
-    """Serialise flat dataclasses of one type. The response schemas would take ten times as long."""
-    if not items:
-        return b"[]"
-    names = [field.name for field in fields(items[0])]
-    keys, values, parts = list(map(json_name, names)), attrgetter(*names), []
-    for at in range(0, len(items), ENCODED_AT_ONCE):
-        if at:
-            await asyncio.sleep(0)
-        objects = [dict(zip(keys, values(item), strict=True)) for item in items[at : at + ENCODED_AT_ONCE]]
-        parts.append(msgspec.json.encode(objects)[1:-1])
-    return b"[%b]" % b",".join(parts)
 
 
 class Encoder:
@@ -70,12 +52,12 @@ def overview_router(front: ControlPlaneApi) -> APIRouter:
     """GET /v1/overview and /v1/overview/stream."""
     router, encoder = APIRouter(tags=["status"], responses=COMMON_ERRORS), Encoder()
 
-    @router.get("/overview", response_model=answer(Overview), operation_id="overview")
+    @router.get("", response_model=answer(Overview), operation_id="overview")
     async def overview() -> Response:
         """Problems, clusters, groups, nodes, services and replicas. An unreachable cluster has its last known data."""
         return Response(await encoder.encode(await front.overview()), media_type="application/json")
 
-    @router.get("/overview/stream", operation_id="stream_overview", response_class=StreamingResponse, responses=_STREAM)
+    @router.get("/stream", operation_id="stream_overview", response_class=StreamingResponse, responses=_STREAM)
     async def stream(
         request: Request, since: str = "", last_event_id: Annotated[str, Header()] = ""
     ) -> StreamingResponse:

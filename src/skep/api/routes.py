@@ -1,8 +1,7 @@
 """The routes of the HTTP API. Each route calls the control plane through `ControlPlaneApi`."""
 
 import asyncio
-import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -11,16 +10,16 @@ from fastapi.responses import PlainTextResponse
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, ConfigDict
 from pydantic.alias_generators import to_pascal
-from starlette.types import Receive, Scope, Send
 
-from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal, may_change, until_stop, who
+from skep.api.application import Application
+from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, Removal, may_change, who
+from skep.api.dry_runs import dry_run_router
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, problems
-from skep.api.events import SEQ_MAX, stream_router
-from skep.api.exec import add_exec_routes
+from skep.api.events import events_router
+from skep.api.exec import exec_router
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.logs import logs_router
-from skep.api.metrics import CONTENT_TYPE, MetricsSample, exposition
-from skep.api.overview import json_array, overview_router
+from skep.api.overview import overview_router
 from skep.api.schemas import (
     ActivateBody,
     ApplyBody,
@@ -38,6 +37,7 @@ from skep.api.schemas import (
     Why,
     answer,
     answers,
+    json_array,
 )
 from skep.api.server import BodyLimit
 from skep.api.session import session_router
@@ -45,7 +45,6 @@ from skep.api.web_server import WebServer
 from skep.model.errors import Fault, InvalidError, NotReadyError
 from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind
-from skep.model.state import Event
 from skep.model.views import (
     ApplyOptions,
     ChangeView,
@@ -85,11 +84,11 @@ class FileParser:
             return await asyncio.to_thread(prepared, file)
 
 
-# --- Health and metrics
+# --- Health
 
 
 def health_router(front: ControlPlaneApi) -> APIRouter:
-    """GET /healthz, /readyz and /metrics."""
+    """GET /healthz and /readyz."""
     router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
 
     @router.get("/healthz", operation_id="healthz", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
@@ -104,22 +103,7 @@ def health_router(front: ControlPlaneApi) -> APIRouter:
             raise NotReadyError("this server is not the active controller: it is starting, stopping or was replaced")
         return "ready\n"
 
-    @router.get("/metrics", operation_id="metrics", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
-    async def metrics() -> Response:
-        """All metrics in the Prometheus text format."""
-        return Response(exposition(await _reading(front)), media_type=CONTENT_TYPE)
-
     return router
-
-
-async def _reading(front: ControlPlaneApi) -> MetricsSample:
-    """A server that is not ready reports only on itself."""
-    info = front.info()
-    if not front.is_ready():
-        return MetricsSample(info)
-    events = await front.events(0, 0)
-    newest = events[-1].seq if events else 0
-    return MetricsSample(info, True, await front.views(None), await front.clusters(), newest)
 
 
 # --- Query parameters
@@ -169,7 +153,7 @@ _BODY: dict[str, Any] = {"requestBody": {"required": True, "content": {"applicat
 class StatusBody(BaseModel):
     """A workload in the state manager's format. CurrentCount is the number of running containers."""
 
-    model_config = ConfigDict(alias_generator=to_pascal, populate_by_name=True, frozen=True)
+    model_config = ConfigDict(alias_generator=to_pascal, populate_by_name=True, frozen=True, defer_build=True)
 
     name: str
     image: str
@@ -218,9 +202,6 @@ async def _text(request: Request) -> str:
 
 # --- The application and its /v1 routes
 
-WAIT_S_MAX = 60.0
-"""The longest long poll. Clients poll again, and the limit ends requests of clients that have gone."""
-
 Large = Annotated[bool, Query(description="`true` allows a body of 16 MiB, for the configs and secrets of stacks.")]
 """`BodyLimit` acts on this parameter, before the route runs."""
 
@@ -247,32 +228,9 @@ class Image:
     image: str
 
 
-_LAZY_PATH = re.compile(r"/v1/(stacks|unmanaged-stacks|(groups|workloads)/.*/(plan|commands)$)")
-
-
-class _Application(FastAPI):
-    """Adds the routes of stacks and dry runs on first use. Building them would slow the API's start."""
-
-    add_lazy_routes: Callable[[], None] | None = None
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if _LAZY_PATH.match(scope.get("path", "")):
-            self._complete()
-        await super().__call__(scope, receive, send)
-
-    def openapi(self) -> dict[str, Any]:
-        self._complete()
-        return super().openapi()
-
-    def _complete(self) -> None:
-        if self.add_lazy_routes:
-            self.add_lazy_routes()
-            self.add_lazy_routes = None
-
-
 def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
     """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
-    app = _Application(
+    app = Application(
         title="skep",
         version=front.info().version,
         description="Declarative, self-healing Docker Swarms. The page docs/api.md explains it with examples.",
@@ -284,35 +242,44 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
     app.add_middleware(BodyLimit)
     install(app)
     reading, listing = FileParser(), Listing()
-    app.include_router(_files_router(front, reading), prefix="/v1")
-    app.include_router(_status_router(front, listing), prefix="/v1")
-    app.include_router(_clusters_router(front), prefix="/v1/clusters", tags=["clusters"])
-    app.include_router(_nodes_router(front), prefix="/v1/nodes", tags=["nodes"])
-    app.include_router(stream_router(front), prefix="/v1")
-    app.include_router(logs_router(front), prefix="/v1")
-    app.include_router(overview_router(front), prefix="/v1")
-    app.include_router(session_router(front, web), prefix="/v1")
-    for kind in (Kind.GROUP, Kind.WORKLOAD):
-        app.include_router(_reading_router(front, kind, listing), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
-        app.include_router(_changing_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
-    app.add_lazy_routes = lambda: _add_lazy_routes(app, front, reading, listing)
-    add_exec_routes(app, front)
-    app.include_router(state_manager_router(front, reading))
-    app.include_router(health_router(front))
-    app.include_router(_document_router(app), prefix="/v1")
+
+    def of_kind(kind: Kind) -> list[APIRouter]:
+        return [_reading_router(front, kind, listing), _changing_router(front, kind), dry_run_router(front, kind)]
+
+    app.include_lazily("", lambda: [health_router(front), state_manager_router(front, reading)])
+    app.include_lazily("/metrics", lambda: [_metrics_router(front)])
+    app.include_lazily(
+        "/v1", lambda: [_files_router(front, reading), session_router(front, web), _document_router(app)]
+    )
+    app.include_lazily("/v1/status", lambda: [_status_router(front, listing)])
+    app.include_lazily("/v1/overview", lambda: [overview_router(front)])
+    app.include_lazily("/v1/events", lambda: [events_router(front)])
+    app.include_lazily("/v1/clusters", lambda: [_clusters_router(front)])
+    app.include_lazily("/v1/nodes", lambda: [_nodes_router(front)])
+    app.include_lazily("/v1/images", lambda: [_images_router(front)])
+    app.include_lazily("/v1/groups", lambda: of_kind(Kind.GROUP))
+    app.include_lazily("/v1/workloads", lambda: [*of_kind(Kind.WORKLOAD), logs_router(front), exec_router(front)])
+    app.include_lazily("/v1/stacks", lambda: [*of_kind(Kind.STACK), *_stack_routers(front, reading)])
+    app.include_lazily("/v1/unmanaged-stacks", lambda: [_unmanaged_router(front)])
     return app
 
 
-def _add_lazy_routes(app: FastAPI, front: ControlPlaneApi, reading: FileParser, listing: Listing) -> None:
-    from skep.api.dry_runs import dry_run_router  # noqa: PLC0415 - not needed at start-up
-    from skep.api.stacks import deploy_router, services_router, unmanaged_router  # noqa: PLC0415 - slow to import
+def _metrics_router(front: ControlPlaneApi) -> APIRouter:
+    from skep.api.metrics import metrics_router  # noqa: PLC0415 - slow to import
 
-    shared = (_reading_router(front, Kind.STACK, listing), _changing_router(front, Kind.STACK))
-    for router in (*shared, deploy_router(front, reading.turn), services_router(front)):
-        app.include_router(router, prefix="/v1/stacks", tags=["stacks"])
-    app.include_router(unmanaged_router(front), prefix="/v1/unmanaged-stacks", tags=["stacks"])
-    for kind in Kind:
-        app.include_router(dry_run_router(front, kind), prefix=f"/v1/{kind}s", tags=[f"{kind}s"])
+    return metrics_router(front)
+
+
+def _stack_routers(front: ControlPlaneApi, reading: FileParser) -> list[APIRouter]:
+    from skep.api.stacks import deploy_router, services_router  # noqa: PLC0415 - slow to import
+
+    return [deploy_router(front, reading.turn), services_router(front)]
+
+
+def _unmanaged_router(front: ControlPlaneApi) -> APIRouter:
+    from skep.api.stacks import unmanaged_router  # noqa: PLC0415 - slow to import
+
+    return unmanaged_router(front)
 
 
 def _document_router(app: FastAPI) -> APIRouter:
@@ -358,7 +325,7 @@ def _files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
 def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
     router = APIRouter(tags=["status"], responses=COMMON_ERRORS)
 
-    @router.get("/status", response_model=answer(Status), operation_id="status")
+    @router.get("", response_model=answer(Status), operation_id="status")
     async def status(fresh: bool = False) -> Response:
         listed = await front.listed(None, fresh)
         groups, workloads, stacks = [await listing.parts(kind, only(kind, listed)) for kind in Kind]
@@ -368,22 +335,13 @@ def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
             b'{"server":', server, b',"groups":', *groups, b',"workloads":', *workloads, b',"stacks":', *stacks, last
         )
 
-    @router.get("/clusters", response_model=answers(ClusterView), operation_id="clusters")
-    async def clusters() -> tuple[ClusterView, ...]:
-        return await front.clusters()
+    return router
 
-    @router.get("/events", response_model=answers(Event), operation_id="events")
-    async def events(
-        request: Request,
-        since: Annotated[int, Query(ge=0, le=SEQ_MAX)] = 0,
-        wait_s: Annotated[float, Query(ge=0, le=WAIT_S_MAX)] = 0,
-        key: str = "",
-    ) -> tuple[Event, ...]:
-        return await until_stop(request, front.events(since, wait_s, key)) or ()
 
-    @router.post(
-        "/images/{which}", response_model=answer(Image), operation_id="build_image", responses=problems(404, 409, 502)
-    )
+def _images_router(front: ControlPlaneApi) -> APIRouter:
+    router = APIRouter(tags=["status"], responses=COMMON_ERRORS | problems(404, 409, 502))
+
+    @router.post("/{which}", response_model=answer(Image), operation_id="build_image")
     async def build_image(which: ImageName) -> Image:
         return Image(await front.build_image(which))
 
@@ -391,9 +349,19 @@ def _status_router(front: ControlPlaneApi, listing: Listing) -> APIRouter:
 
 
 def _clusters_router(front: ControlPlaneApi) -> APIRouter:
-    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS)
 
-    @router.post("/{name}/recover", response_model=answer(RecoveryView), operation_id="recover")
+    @router.get("", response_model=answers(ClusterView), operation_id="clusters", tags=["status"])
+    async def clusters() -> tuple[ClusterView, ...]:
+        return await front.clusters()
+
+    @router.post(
+        "/{name}/recover",
+        response_model=answer(RecoveryView),
+        operation_id="recover",
+        tags=["clusters"],
+        responses=problems(404, 409, 415, 502),
+    )
     async def recover(name: str, body: RecoverBody, request: Request) -> RecoveryView:
         """Recover a Swarm that has lost its quorum from a surviving manager."""
         return await front.recover(name, body.manager, who(request), body.why, confirmed=body.confirmed)
@@ -402,7 +370,7 @@ def _clusters_router(front: ControlPlaneApi) -> APIRouter:
 
 
 def _nodes_router(front: ControlPlaneApi) -> APIRouter:
-    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
+    router = APIRouter(tags=["nodes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
     change, with_body = answer(NodeChangeView), problems(415, 502)
 
     @router.get("", response_model=answer(NodeListView), operation_id="list_nodes")
@@ -426,7 +394,7 @@ def _nodes_router(front: ControlPlaneApi) -> APIRouter:
 
 
 def _reading_router(front: ControlPlaneApi, kind: Kind, listing: Listing) -> APIRouter:
-    router = APIRouter(responses=COMMON_ERRORS)
+    router = APIRouter(tags=[f"{kind}s"], responses=COMMON_ERRORS)
     named = problems(404)
 
     @router.get("", response_model=answers(KeyView), operation_id=f"list_{kind}s")
@@ -452,7 +420,7 @@ def _reading_router(front: ControlPlaneApi, kind: Kind, listing: Listing) -> API
 
 
 def _changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
-    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
+    router = APIRouter(tags=[f"{kind}s"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 502))
     change, with_body = answer(ChangeView), problems(415)
 
     @router.delete("/{name}", response_model=answers(ChangeView), operation_id=f"remove_{kind}")

@@ -4,14 +4,17 @@ Field names are camelCase, and the suffix `_s` becomes `Seconds`. Requests are v
 generated from the model's dataclasses.
 """
 
+import asyncio
 import json
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
 from dataclasses import fields, is_dataclass
 from email.message import Message
 from functools import lru_cache
+from operator import attrgetter
 from types import GenericAlias, UnionType
 from typing import Annotated, Any, Literal, NoReturn, get_args, get_origin, get_type_hints
 
+import msgspec
 from fastapi import HTTPException, Query, Request, Response
 from fastapi.routing import APIRoute
 from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, create_model
@@ -41,6 +44,12 @@ class Body(BaseModel):
     model_config = ConfigDict(
         alias_generator=json_name, populate_by_name=True, strict=True, extra="forbid", frozen=True, from_attributes=True
     )
+
+
+class _Answer(Body):
+    """Many response schemas only describe a route, so each is built on first use."""
+
+    model_config = ConfigDict(defer_build=True)
 
 
 class FileBody(Body):
@@ -172,7 +181,7 @@ def answer(view: type) -> type[BaseModel]:
     """The response schema for a dataclass. All fields are required."""
     hints = get_type_hints(view)
     definitions: dict[str, Any] = {field.name: (_body_type(hints[field.name]), ...) for field in fields(view)}
-    return create_model(view.__name__, __base__=Body, __doc__=view.__doc__, **definitions)
+    return create_model(view.__name__, __base__=_Answer, __doc__=view.__doc__, **definitions)
 
 
 def answers(view: type) -> GenericAlias:
@@ -187,6 +196,30 @@ def _body_type(hint: Any) -> Any:
     if get_origin(hint) is tuple:
         return GenericAlias(tuple, (_body_type(get_args(hint)[0]), ...))
     return answer(hint) if isinstance(hint, type) and is_dataclass(hint) else hint
+
+
+ENCODED_AT_ONCE = 250
+"""Items that are serialised before yielding to the event loop: under a millisecond of work."""
+
+
+async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
+    """A JSON array of flat dataclasses of one type, in pieces. The response schemas would take ten times as long."""
+    if not items:
+        yield b"[]"
+        return
+    names = [field.name for field in fields(items[0])]
+    keys, values = list(map(json_name, names)), attrgetter(*names)
+    for at in range(0, len(items), ENCODED_AT_ONCE):
+        if at:
+            await asyncio.sleep(0)
+        objects = [dict(zip(keys, values(item), strict=True)) for item in items[at : at + ENCODED_AT_ONCE]]
+        yield (b"," if at else b"[") + msgspec.json.encode(objects)[1:-1]
+    yield b"]"
+
+
+async def json_array(items: Sequence[Any]) -> bytes:
+    """The pieces of `json_parts` as one text."""
+    return b"".join([part async for part in json_parts(items)])
 
 
 # --- Strict JSON: no duplicate keys, no NaN, limited depth and size

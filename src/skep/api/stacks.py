@@ -119,7 +119,7 @@ class StackServiceView:
 
 def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRouter:
     """POST /v1/stacks/{name}/deploy and /plan. `parses` limits the threads that parse files."""
-    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
+    router = APIRouter(tags=["stacks"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415, 502))
 
     async def read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
         async with parses:
@@ -151,7 +151,7 @@ def deploy_router(front: ControlPlaneApi, parses: asyncio.Semaphore) -> APIRoute
 
 def unmanaged_router(front: ControlPlaneApi) -> APIRouter:
     """GET /v1/unmanaged-stacks."""
-    router = APIRouter(responses=COMMON_ERRORS)
+    router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS)
 
     @router.get("", response_model=answers(UnmanagedStackView), operation_id="list_unmanaged_stacks")
     async def unmanaged_stacks() -> tuple[UnmanagedStackView, ...]:
@@ -163,7 +163,7 @@ def unmanaged_router(front: ControlPlaneApi) -> APIRouter:
 
 def services_router(front: ControlPlaneApi) -> APIRouter:
     """GET /v1/stacks/{name}/services and /logs."""
-    router = APIRouter(responses=COMMON_ERRORS | problems(404))
+    router = APIRouter(tags=["stacks"], responses=COMMON_ERRORS | problems(404))
 
     @router.get("/{name}/services", response_model=answers(StackServiceView), operation_id="list_stack_services")
     async def services(name: str, service: Annotated[list[str], Query(default_factory=list)]) -> list[StackServiceView]:
