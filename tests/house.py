@@ -7,8 +7,8 @@ from pathlib import Path
 
 FUNCTION_LINES_MAX = 60
 
-_BASE = frozenset({"model", "ports", "specs", "files"})
-_ADAPTERS = frozenset({"store", "docker", "plugins", "api", "settings", "http_client", "clock", "logs"})
+_BASE = frozenset({"model", "ports", "specs", "files", "logs"})
+_ADAPTERS = frozenset({"store", "docker", "plugins", "api", "settings", "http_client", "clock"})
 _CORE = _BASE | _ADAPTERS | {"planner", "controller"}
 _LIGHT = frozenset({"discovery", "durations", "blocking_http"})
 MAY_IMPORT = {
@@ -19,6 +19,7 @@ MAY_IMPORT = {
     "blocking_http": frozenset(),
     "clock": frozenset(),
     "logs": frozenset(),
+    "quick_imports": frozenset(),
     "files": frozenset({"model"}),
     "http_client": frozenset({"model", "specs"}),
     "ports": frozenset({"model"}),
@@ -27,15 +28,15 @@ MAY_IMPORT = {
     "settings": frozenset({"model", "specs", "discovery"}),
     "certificates": _BASE,
     "store": _BASE,
-    "node_drain": frozenset({"model", "ports"}),
+    "node_drain": frozenset({"model", "ports", "logs"}),
     "plugins": _BASE | {"node_drain"},
     "api": _BASE,
     "docker": _BASE | {"http_client"},
     "controller": _BASE | {"planner", "node_drain", "store.documents"},
     "infrakit": _CORE | {"discovery"},
     "daemon": _CORE | {"infrakit", "certificates"},
-    "state_manager": _CORE | {"daemon"},
-    "cli": _LIGHT,
+    "state_manager": _CORE | {"daemon", "quick_imports"},
+    "cli": _LIGHT | {"quick_imports"},
     "infrakit.cli": _LIGHT,
 }
 """The layers and single modules that each layer may import, besides itself and the version in skep/__init__.py."""

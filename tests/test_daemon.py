@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
@@ -32,11 +32,11 @@ def environment(state: Path) -> dict[str, str]:
 class Served:
     """A server on a state directory of its own, and the command line for it."""
 
-    def __init__(self, state: Path, *flags: str) -> None:
+    def __init__(self, state: Path, *flags: str, program: Sequence[str | Path] = (SKEP,)) -> None:
         self.environ = environment(state)
         self._socket = state / "skep.sock"
         self.process = subprocess.Popen(
-            [SKEP, "serve", *flags], env=self.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+            [*program, "serve", *flags], env=self.environ, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
         )
 
     def wait(self) -> None:
@@ -61,8 +61,8 @@ class Served:
 
 
 @contextmanager
-def served(state: Path, *flags: str) -> Iterator[Served]:
-    server = Served(state, *flags)
+def served(state: Path, *flags: str, program: Sequence[str | Path] = (SKEP,)) -> Iterator[Served]:
+    server = Served(state, *flags, program=program)
     try:
         server.wait()
         yield server
@@ -114,6 +114,32 @@ def test_without_an_engine_and_without_clusters_it_says_so_and_ends(tmp_path: Pa
     said, _ = server.process.communicate(timeout=WITHIN_S)
     assert server.process.returncode == 1
     assert "docker context 'nowhere'" in said
+
+
+HEAVY = (
+    *("aiodocker", "cryptography", "libcloud", "prometheus_client", "pydantic.v1", "pygments", "rich", "ruamel"),
+    *("websockets", "skep.api.stacks", "skep.controller.stacks.reconciler", "skep.specs.compose"),
+)
+"""Modules that `skep serve` imports only when a request or a setting needs them."""
+
+LIST_MODULES = """
+import sys
+from skep.cli.main import main
+try:
+    main()
+finally:
+    print(*(name for name, module in sys.modules.items() if module))
+"""
+
+
+def test_the_first_status_needs_no_heavy_modules(tmp_path: Path, dead_port: int) -> None:
+    program = (sys.executable, "-c", LIST_MODULES)
+    with served(tmp_path, "--cluster", f"lab=tcp://127.0.0.1:{dead_port}", program=program) as server:
+        assert "No groups" in server.run("status")[1]
+    assert server.process.stdout
+    modules = server.process.stdout.read().splitlines()[-1].split()
+    assert "skep.daemon" in modules
+    assert [name for name in HEAVY if name in modules] == []
 
 
 def test_without_an_engine_it_serves_the_clusters_of_the_settings(tmp_path: Path, dead_port: int) -> None:

@@ -14,6 +14,7 @@ from skep.cli.apply import post_files, read_specs
 from skep.cli.client import Client, socket_path
 from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
 from skep.discovery import SYSTEM_STATE_DIR
+from skep.quick_imports import quick_imports
 
 # --- serve
 
@@ -54,7 +55,8 @@ def serve(**flags: Flag) -> None:
       skep serve
       skep serve --state-dir /srv/skep
     """
-    from skep.daemon import serve as run  # noqa: PLC0415 - slow to import
+    with quick_imports():
+        from skep.daemon import serve as run  # noqa: PLC0415 - slow to import
 
     with ServerErrors():
         run(settings_of(flags))

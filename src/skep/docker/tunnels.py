@@ -19,11 +19,12 @@ from typing import IO, TYPE_CHECKING, Any
 import aiohttp
 
 from skep.docker.decode import UnreachableError
-from skep.http_client import BoundedResponse
+from skep.http_client import MIB, read_within
 from skep.model.errors import Fault, InvalidError
 from skep.specs.endpoints import SshTarget
 
 if TYPE_CHECKING:
+    from aiodocker import Docker
     from aiodocker.stream import Stream
     from aiohttp.client_proto import ResponseHandler
     from aiohttp.client_reqrep import ClientRequest
@@ -43,10 +44,6 @@ def _fallback_home() -> Iterator[None]:
     finally:
         if lacks_home:
             del os.environ["HOME"]
-
-
-with _fallback_home():  # the import fails without a home directory
-    import aiodocker
 
 
 GREETING_TIMEOUT_S = 9
@@ -260,7 +257,7 @@ class ExecConnector(TunnelConnector):
         """`outer` opens the route to the container's host engine on first use."""
         super().__init__()
         self._container, self._open = container, outer
-        self._outer: tuple[Route, aiodocker.Docker] | None = None
+        self._outer: tuple[Route, Docker] | None = None
 
     async def end_tunnels(self) -> None:
         await super().end_tunnels()
@@ -280,6 +277,8 @@ class ExecConnector(TunnelConnector):
 
     async def _start_exec(self) -> "Stream":
         if self._outer is None:
+            import aiodocker  # noqa: PLC0415 - see `_translated`
+
             route = self._open()
             session = aiohttp.ClientSession(
                 connector=route.connector, connector_owner=False, response_class=BoundedResponse
@@ -293,6 +292,9 @@ class ExecConnector(TunnelConnector):
 
     async def _translated(self, starting: "Coroutine[Any, Any, Stream]") -> "Stream":
         """Converts a failure of the outer engine to UnreachableError."""
+        with _fallback_home():  # the import fails without a home directory
+            import aiodocker  # noqa: PLC0415 - slow to import, and few servers use exec://
+
         try:
             async with asyncio.timeout(GREETING_TIMEOUT_S):
                 return await starting
@@ -406,3 +408,13 @@ class SshConnector(TunnelConnector):
                 raise UnreachableError(words) from error
             raise
         return _SshTunnel(process, stderr)
+
+
+class BoundedResponse(aiohttp.ClientResponse):
+    """A size-limited response for libraries that read whole bodies."""
+
+    async def read(self) -> bytes:
+        """Reads the body, up to 1 MiB."""
+        if self._body is None:
+            self._body = bytes(await read_within(self, MIB))
+        return await super().read()

@@ -9,7 +9,6 @@ from skep.specs.group import GroupDocument
 from skep.specs.json_reader import TEXT_MAX, Lines, Node, Reading, Shape, read_json
 from skep.specs.validation import ambiguous_modes, bind
 from skep.specs.workload import WorkloadDocument
-from skep.specs.yaml_reader import read_yaml
 
 DOCUMENTS_MAX = 1_000
 """Documents per apply. Each one costs a write and a reconcile."""
@@ -152,7 +151,13 @@ def _read(file: SourceFile) -> Reading:
         reading = read_json(text)
         if named or not reading.faults:
             return reading
-        return _likelier(reading, read_yaml(text))
+        return _likelier(reading, _read_yaml(text))
+    return _read_yaml(text)
+
+
+def _read_yaml(text: str) -> Reading:
+    from skep.specs.yaml_reader import read_yaml  # noqa: PLC0415 - slow to import, and stored specs are JSON
+
     return read_yaml(text)
 
 
@@ -230,7 +235,7 @@ def _of_stack_file(node: Node) -> Fault | None:
 
 def _is_like_services(key: str) -> bool:
     """Other keys of Compose files and workloads, such as `secrets`, must not pass for a misspelling."""
-    known = ("services", "secrets", *(one.replace("_", "") for one in WorkloadDocument.model_fields))
+    known = ("services", "secrets", *(one.replace("_", "") for one in WorkloadDocument.__struct_fields__))
     return did_you_mean(key, known) == did_you_mean("services", known)
 
 

@@ -1,0 +1,60 @@
+"""Shortens the imports at a server's start."""
+
+import gc
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib import import_module
+
+
+@contextmanager
+def quick_imports() -> Iterator[None]:
+    """Imports structlog, aiohttp and FastAPI without their unused parts, and collects no garbage during the block.
+
+    Imported objects live as long as the process, so later collections skip them too.
+    """
+    gc.disable()
+    try:
+        _import_structlog()
+        _import_aiohttp()
+        _import_fastapi()
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+def _import_structlog() -> None:
+    """structlog imports rich and pygments if it can, for a style of tracebacks that the log does not use."""
+    if "rich" in sys.modules:
+        return
+    sys.modules["rich"] = None  # type: ignore[assignment]
+    try:
+        import_module("structlog")
+    finally:
+        del sys.modules["rich"]
+
+
+def _import_aiohttp() -> None:
+    """aiohttp parses the system's CAs for its default TLS context. skep gives every TLS connection its own context."""
+    before = os.environ.get("SSL_CERT_FILE")
+    os.environ["SSL_CERT_FILE"] = os.devnull
+    try:
+        import_module("aiohttp")
+    finally:
+        if before is None:
+            del os.environ["SSL_CERT_FILE"]
+        else:
+            os.environ["SSL_CERT_FILE"] = before
+
+
+def _import_fastapi() -> None:
+    """FastAPI builds the models of OpenAPI at once, and imports pydantic 1 only to reject that version's models."""
+    sys.modules.setdefault("pydantic.v1", None)  # type: ignore[arg-type]
+    defaults = import_module("pydantic").BaseModel.model_config
+    defaults["defer_build"] = True
+    try:
+        import_module("fastapi")
+    finally:
+        del defaults["defer_build"]
