@@ -9,7 +9,7 @@ from skep.specs.devices import DevicePart, GpusPart
 from skep.specs.group import AllocationPart, GroupDocument, GroupPart, PluginPart, UpdatingPart
 from skep.specs.json_reader import NODES_MAX, TEXT_MAX
 from skep.specs.parse import DOCUMENTS_MAX, SourceFile, parse
-from skep.specs.validation import Properties
+from skep.specs.schema import Properties, documented
 from skep.specs.workload import (
     FilePart,
     HealthCheckPart,
@@ -376,7 +376,7 @@ MODELS = [
 @pytest.mark.parametrize("model", MODELS)
 def test_every_field_is_documented(model: type[Properties]) -> None:
     page = PAGE.read_text()
-    assert [info.alias for info in model.model_fields.values() if f"{info.alias}" not in page] == []
+    assert [name for name in model.__struct_fields__ if documented(name) not in page] == []
 
 
 def test_the_documented_limits_are_those_that_hold() -> None:

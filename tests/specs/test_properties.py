@@ -1,18 +1,20 @@
 """What plugins are promised of `specs.properties`."""
 
 from collections.abc import Iterator, Mapping
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
+import msgspec
 import pytest
-from pydantic import Field
+from msgspec import Meta
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import NULL, RawJson
-from skep.specs.validation import ByteSize, Duration, Properties, RawProperties, Short, prefixed, read
+from skep.specs.schema import Properties, Short
+from skep.specs.validation import ByteSize, Duration, RawProperties, prefixed, read
 
 
 class Net(Properties):
-    name: Annotated[str, Field(min_length=1)]
+    name: Annotated[str, Meta(min_length=1)]
     subnet: str = ""
 
 
@@ -30,10 +32,10 @@ class Machine(Properties):
     networks: tuple[Net, ...] = ()
     memory: ByteSize = 0
     boot_wait: Duration = 1.0
-    cpus: Annotated[float, Field(gt=0)] = 1.0
+    cpus: Annotated[float, Meta(gt=0)] = 1.0
     type: Literal["manager", "worker"] = "worker"
     ready: bool = True
-    tags: dict[str, str] = Field(default_factory=dict)
+    tags: dict[str, str] = msgspec.field(default_factory=dict)
     init: Annotated[tuple[str, ...], Short(_words)] = ()
     logical_ids: tuple[str, ...] = ()
     part: Nested | None = None
@@ -53,8 +55,8 @@ def faults(text: str) -> list[str]:
 def test_reads_fields_in_any_case_with_units_and_short_forms() -> None:
     text = b'{"NETWORK":{"name":"skep"},"memory":"1GiB","BootWait":"1m30s","cpus":2,"init":"a b","LogicalIDs":["x"]}'
     assert read(RawJson(text), Machine) == Machine(
-        Network=Net(Name="skep"), Memory=2**30, BootWait=90.0, Cpus=2.0, Init=("a", "b"), LogicalIDs=("x",)
-    )  # type: ignore[call-arg]
+        network=Net(name="skep"), memory=2**30, boot_wait=90.0, cpus=2.0, init=("a", "b"), logical_ids=("x",)
+    )
 
 
 @pytest.mark.parametrize("text", [NULL, RawJson(b"{}"), RawJson(b'{"Network":null}')])
@@ -127,18 +129,18 @@ def test_prefixed_places_the_faults_of_a_part_in_the_whole() -> None:
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ('{"Nope":1,"NETWORK":{"name":"a","nope":[{"x":1,"x":2}]}}', {"Network": Net(Name="a")}),  # type: ignore[call-arg]
-        ('{"memory":1,"Memory":2}', {"Memory": 2}),
-        ('{"Memory":2,"memory":null}', {"Memory": 2}),
-        ('{"Tags":{"a":"1","A":"x","a":"2"}}', {"Tags": {"a": "2", "A": "x"}}),
+        ('{"Nope":1,"NETWORK":{"name":"a","nope":[{"x":1,"x":2}]}}', {"network": Net(name="a")}),
+        ('{"memory":1,"Memory":2}', {"memory": 2}),
+        ('{"Memory":2,"memory":null}', {"memory": 2}),
+        ('{"Tags":{"a":"1","A":"x","a":"2"}}', {"tags": {"a": "2", "A": "x"}}),
         (
             '{"Part":{"Plugin":"x","Properties":{"n":1,"n":2}}}',
-            {"Part": Nested(Plugin="x", Properties='{"n":1,"n":2}')},
-        ),  # type: ignore[call-arg]
+            {"part": Nested(plugin="x", properties='{"n":1,"n":2}')},
+        ),
     ],
 )
 def test_read_leniently_unknown_fields_are_ignored_and_the_last_of_two_counts(
-    text: str, expected: Mapping[str, object]
+    text: str, expected: Mapping[str, Any]
 ) -> None:
     """infrakit-compat.md 1.3: as Go's decoder does; what has the wrong type is refused all the same."""
     with pytest.raises(InvalidError):

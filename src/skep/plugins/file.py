@@ -28,7 +28,8 @@ from skep.model.state import Life
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG, numbered_name
 from skep.specs.go_json import go_escape, go_string
 from skep.specs.json_reader import read_json
-from skep.specs.validation import Properties, RawProperties, read
+from skep.specs.schema import Properties
+from skep.specs.validation import RawProperties, read
 
 log = structlog.get_logger()
 

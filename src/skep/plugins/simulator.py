@@ -15,7 +15,7 @@ from functools import lru_cache
 from random import Random
 from typing import Annotated
 
-from pydantic import Field
+from msgspec import Meta
 
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
@@ -23,9 +23,10 @@ from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Clock
-from skep.specs.validation import Duration, Properties, read
+from skep.specs.schema import Properties
+from skep.specs.validation import Duration, read
 
-Chance = Annotated[float, Field(ge=0)]
+Chance = Annotated[float, Meta(ge=0)]
 """Below 1, a probability. From 1, every Nth call: 1 is every call, 3 every third. 0 is never."""
 
 

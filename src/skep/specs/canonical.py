@@ -34,8 +34,9 @@ from skep.model.stack import StackOrigin, StackService
 from skep.specs import stack
 from skep.specs.json_reader import Shape, read_json
 from skep.specs.parse import ParsedSpec, spec_of
+from skep.specs.schema import Properties, documented
 from skep.specs.stack_service import workload_of
-from skep.specs.validation import Form, Properties, documented, forms
+from skep.specs.validation import Form, forms
 from skep.specs.workload import FOREVER, INHERIT, NANO, NetworkPart, WorkloadDocument
 
 _RENAMED = {"max_attempts": "attempts_max", "max_failure_ratio": "failure_ratio_max", "device_ids": "ids"}

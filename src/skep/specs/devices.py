@@ -4,12 +4,11 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Annotated
 
-from pydantic import AfterValidator, BeforeValidator
-
 from skep.model.errors import Fault
 from skep.model.json import Json
 from skep.model.spec import Device, Gpus
-from skep.specs.validation import Properties, twice, validated_by
+from skep.specs.schema import After, Before, Properties
+from skep.specs.validation import twice, validated_by
 
 PERMISSIONS = "rwm"
 """Docker's default: read, write and mknod."""
@@ -98,7 +97,7 @@ class DevicePart(Properties):
 
     source: Annotated[str, validated_by(_path_fault)]
     target: Annotated[str, validated_by(_path_fault)] | None = None
-    permissions: Annotated[str, validated_by(_permission_fault), AfterValidator(_in_order)] = PERMISSIONS
+    permissions: Annotated[str, validated_by(_permission_fault), After(_in_order)] = PERMISSIONS
 
     def spec(self) -> Device:
         return Device(self.source, self.target or self.source, self.permissions)
@@ -107,7 +106,7 @@ class DevicePart(Properties):
 class GpusPart(Properties):
     """`GPUs` of each container."""
 
-    count: Annotated[int, BeforeValidator(_count)] | None = None
+    count: Annotated[int, Before(_count)] | None = None
     device_ids: tuple[Annotated[str, validated_by(_gpu_fault)], ...] = ()
     driver: Annotated[str, validated_by(_driver_fault)] = ""
     capabilities: tuple[Annotated[str, validated_by(_word_fault)], ...] = ()

@@ -4,13 +4,14 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Literal
 
-from pydantic import Field
+from msgspec import Meta
 
 from skep.model.errors import Fault
 from skep.model.json import RawJson
 from skep.model.spec import Allocation, Amount, GroupSpec, PluginRef, Updating, share
+from skep.specs.schema import Properties
 from skep.specs.short_forms import name_fault
-from skep.specs.validation import COUNT_MAX, Image, Name, Properties, RawProperties, twice, validated_by
+from skep.specs.validation import COUNT_MAX, Image, Name, RawProperties, twice, validated_by
 from skep.specs.workload import amount_of, both_zero
 
 _LOGICAL_ID = re.compile(r"[a-zA-Z0-9][-a-zA-Z0-9._:]*")
@@ -37,10 +38,8 @@ Machines = Annotated[Amount, amount_of("machines")]
 class AllocationPart(Properties):
     """`Properties.Allocation`: a size or a list of logical IDs."""
 
-    size: Annotated[int, Field(ge=0, le=COUNT_MAX)] | None = None
-    logical_ids: Annotated[
-        tuple[Annotated[str, validated_by(_logical_id_fault)], ...], Field(max_length=COUNT_MAX)
-    ] = ()
+    size: Annotated[int, Meta(ge=0, le=COUNT_MAX)] | None = None
+    logical_ids: Annotated[tuple[Annotated[str, validated_by(_logical_id_fault)], ...], Meta(max_length=COUNT_MAX)] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -92,7 +91,7 @@ class GroupPart(Properties):
             yield Fault("must be at least 1 with LogicalIDs: a logical ID can't exist twice", "Updating.MaxUnavailable")
 
 
-class GroupDocument(Properties):
+class GroupDocument(Properties, kw_only=True):
     """A group in a spec file."""
 
     kind: Literal["group"] = "group"

@@ -5,13 +5,15 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Literal
 
-from pydantic import AfterValidator, Field
+import msgspec
+from msgspec import Meta
 
 from skep.model.errors import Fault
 from skep.model.json import Json
 from skep.model.spec import Capabilities, CredentialSpec, Dns, ExtraHost, Logging, Ulimit
 from skep.specs import short_forms
-from skep.specs.validation import INT64_MAX, Properties, Short, validated_by
+from skep.specs.schema import After, Properties, Short
+from skep.specs.validation import INT64_MAX, validated_by
 
 HOSTNAME_MAX = 64
 """The kernel's limit in bytes."""
@@ -95,8 +97,8 @@ SecurityOption = Annotated[str, validated_by(_security_option_fault)]
 Hostname = Annotated[str, validated_by(_hostname_fault)]
 Signal = Annotated[str, validated_by(_signal_fault)]
 Options = Annotated[dict[Word, str], Short(short_forms.env)]
-_Capability = Annotated[str, AfterValidator(_capability)]
-_Limit = Annotated[int, Field(ge=UNLIMITED, le=INT64_MAX)]
+_Capability = Annotated[str, After(_capability)]
+_Limit = Annotated[int, Meta(ge=UNLIMITED, le=INT64_MAX)]
 
 
 class CapabilitiesPart(Properties):
@@ -138,7 +140,7 @@ class LoggingPart(Properties):
     """`Logging` of each container."""
 
     driver: Word = ""
-    options: Options = Field(default_factory=dict)
+    options: Options = msgspec.field(default_factory=dict)
 
     def spec(self) -> Logging:
         return Logging(self.driver, tuple(self.options.items()))

@@ -6,18 +6,19 @@ from collections.abc import Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 from typing import Annotated, Literal
 
-from pydantic import Field
+import msgspec
 
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.spec import StackSpec
 from skep.model.stack import NAMESPACE_LABEL, Dependency, ResolveImage, StackContents, StackData, StackService
 from skep.specs.json_reader import Lines, Node, string_fault
+from skep.specs.schema import Opaque, Properties
 from skep.specs.short_forms import name_fault
 from skep.specs.stack import compact
 from skep.specs.stack import document as stored_document
 from skep.specs.stack_service import workload_of
-from skep.specs.validation import COUNT_MAX, Name, Opaque, Properties, bind, prefixed, validated_by
+from skep.specs.validation import COUNT_MAX, Name, bind, prefixed, validated_by
 
 
 def _base64_fault(text: str) -> str:
@@ -42,7 +43,7 @@ class ServicePart(Properties):
     """An entry of `Services`."""
 
     spec: Body
-    depends_on: dict[str, DependencyPart] = Field(default_factory=dict)
+    depends_on: dict[str, DependencyPart] = msgspec.field(default_factory=dict)
     engine_only: Body = "{}"
 
     def service(self, name: str) -> StackService:
@@ -54,7 +55,7 @@ class DataPart(Properties):
     """An entry of `Configs` or `Secrets`."""
 
     spec: Body
-    content: Annotated[str, validated_by(_base64_fault)] | None = Field(default=None, repr=False)
+    content: Annotated[str, validated_by(_base64_fault)] | None = None
     digest: str = ""
     deployed_as: str = ""
 
@@ -72,10 +73,10 @@ class StackDocument(Properties):
     prune: bool = False
     rollback_on_failure: bool = False
     resolve_image: ResolveImage = "always"
-    services: dict[str, ServicePart] = Field(default_factory=dict)
-    networks: dict[str, Body] = Field(default_factory=dict)
-    configs: dict[str, DataPart] = Field(default_factory=dict)
-    secrets: dict[str, DataPart] = Field(default_factory=dict)
+    services: dict[str, ServicePart] = msgspec.field(default_factory=dict)
+    networks: dict[str, Body] = msgspec.field(default_factory=dict)
+    configs: dict[str, DataPart] = msgspec.field(default_factory=dict)
+    secrets: dict[str, DataPart] = msgspec.field(default_factory=dict)
 
     def spec(self) -> StackSpec:
         contents = StackContents(

@@ -14,16 +14,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from functools import cache
-from typing import Annotated, ClassVar, TypeVar, Union, get_args, get_origin
+from typing import Annotated, TypeVar, Union, get_args, get_origin
 
-import pydantic
-from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, ValidationError
-from pydantic_core import ErrorDetails
+from msgspec import Meta, structs
+from pydantic_core import ErrorDetails, ValidationError
 
 from skep.durations import parse_duration
 from skep.model.errors import Fault, InvalidError
-from skep.model.json import Json, RawJson
+from skep.model.json import RawJson
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value
+from skep.specs.schema import After, Before, Opaque, Properties, Short, documented, validator
 from skep.specs.short_forms import duplicates, image_fault, name_fault
 
 # --- File modes of secrets and configs
@@ -122,10 +122,10 @@ def duration_s(given: object) -> object:
     return seconds
 
 
-ByteSize = Annotated[int, BeforeValidator(size_bytes), pydantic.Field(ge=0, le=INT64_MAX)]
+ByteSize = Annotated[int, Before(size_bytes), Meta(ge=0, le=INT64_MAX)]
 """Bytes, not negative: a whole number, or text such as `512MiB`."""
 
-Duration = Annotated[float, BeforeValidator(duration_s), pydantic.Field(ge=0, le=SECONDS_MAX)]
+Duration = Annotated[float, Before(duration_s), Meta(ge=0, le=SECONDS_MAX)]
 """Seconds, not negative: a number, or text such as `1m30s`."""
 
 
@@ -136,7 +136,7 @@ COUNT_MAX = 10_000
 such as Count: 50000000."""
 
 
-def validated_by(fault: Callable[[str], str]) -> AfterValidator:
+def validated_by(fault: Callable[[str], str]) -> After:
     """A validator from a function that returns an error message, or an empty string for a valid value."""
 
     def check(text: str) -> str:
@@ -144,7 +144,7 @@ def validated_by(fault: Callable[[str], str]) -> AfterValidator:
             raise ValueError(message)
         return text
 
-    return AfterValidator(check)
+    return After(check)
 
 
 Name = Annotated[str, validated_by(name_fault)]
@@ -165,8 +165,6 @@ def objects(given: Mapping[str, object], field: str) -> Sequence[Mapping[str, ob
     items = given.get(field)
     return [item if isinstance(item, Mapping) else {} for item in items] if isinstance(items, tuple) else []
 
-
-__all__ = ["ByteSize", "Duration", "Opaque", "Properties", "RawProperties", "Short", "prefixed", "read"]
 
 # --- Error messages
 
@@ -222,7 +220,7 @@ def _longest(details: ErrorDetails) -> str:
 
 
 def _bound(text: str, name: str) -> Callable[[ErrorDetails], str]:
-    return lambda details: text.format(details["ctx"][name])
+    return lambda details: text.format(str(details["ctx"][name]).removesuffix(".0"))
 
 
 _SHAPES: Mapping[str, tuple[type, ...]] = {
@@ -255,7 +253,7 @@ _MESSAGES: Mapping[str, Callable[[ErrorDetails], str]] = {
     "string_too_long": _longest,
     "too_long": _longest,
     "greater_than_equal": _at_least,
-    "greater_than": _bound("must be more than {:g}", "gt"),
+    "greater_than": _bound("must be more than {}", "gt"),
     "less_than_equal": _bound("must be at most {}", "le"),
     "less_than": _bound("must be less than {}", "lt"),
     "literal_error": _one_of,
@@ -272,50 +270,7 @@ def listed(names: Sequence[str]) -> str:
 
 # --- Binding a tree to a schema
 
-M = TypeVar("M", bound="Properties")
-
-_ACRONYMS = {word.lower(): word for word in ("ID", "IDs", "GPUs", "UID", "GID", "IP", "URL", "DNS", "TTY")}
-
-
-def documented(name: str) -> str:
-    """The documented name of a Python field: `logical_ids` is `LogicalIDs`."""
-    return "".join(_ACRONYMS.get(word, word.capitalize()) for word in name.split("_"))
-
-
-class Properties(BaseModel):
-    """Base class of schemas: strict types, no unknown fields, immutable.
-
-    Fields are written in snake_case and documented in PascalCase. Declare lists as `tuple[X, ...]`, maps as `dict[str,
-    X]` and opaque parts as `RawProperties`. A null field counts as absent.
-    """
-
-    model_config: ClassVar[ConfigDict] = ConfigDict(
-        strict=True, extra="forbid", frozen=True, alias_generator=documented, allow_inf_nan=False
-    )
-
-    @classmethod
-    def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
-        """Check rules that span several fields. Paths are relative to this object.
-
-        `given` has documented names. Its values are not validated yet and may have any type.
-        """
-        yield from ()
-
-
-@dataclass(frozen=True, slots=True)
-class Opaque:
-    """Marks a str field that takes any JSON value, as its text."""
-
-
-@dataclass(frozen=True, slots=True)
-class Short:
-    """Marks a field that has a short form. `expand` returns the long form, or its argument if that is no short form.
-
-    `expand` raises ValueError, or InvalidError for several faults with paths relative to the field.
-    """
-
-    expand: Callable[[Json], object]
-
+M = TypeVar("M", bound=Properties)
 
 RawProperties = Annotated[str, Opaque()]
 """Any JSON value, kept as written for a plugin to read."""
@@ -389,7 +344,7 @@ class Form:
 @cache
 def forms(model: type[Properties]) -> Mapping[str, Form]:
     """The form of each field of a schema, by Python name and in order."""
-    return {name: _form(info.annotation, tuple(info.metadata)) for name, info in model.model_fields.items()}
+    return {field.name: _form(field.type) for field in structs.fields(model)}
 
 
 def _form(annotation: object, metadata: tuple[object, ...] = ()) -> Form:
@@ -423,7 +378,7 @@ def bind(node: Node, model: type[M], *, lenient: bool = False) -> tuple[M | None
     faults = binder.faults
     bound: M | None = None
     try:
-        bound = model.model_validate(data)
+        bound = validator(model).validate_python(data)
     except ValidationError as error:
         known = {fault.path for fault in faults} | set(binder.unusable)
         faults = faults + [fault for fault in faults_of(error) if not _below(fault.path, known)]
@@ -487,7 +442,7 @@ class _Binder:
 
     def _model(self, model: type[Properties], node: Node, path: Path) -> object:
         known = _field_names(model)
-        self._twice(node, path, lambda name: _alias(model, known.get(name.casefold(), name)), fold=True)
+        self._twice(node, path, lambda name: _spelled(known, name), fold=True)
         if not self._lenient:
             self.faults += _unknown(model, [item for item in node.fields if item.name.casefold() not in known], path)
         data: dict[str, object] = {}
@@ -495,7 +450,7 @@ class _Binder:
             name = known.get(item.name.casefold())
             if name is None:
                 continue
-            form, alias = forms(model)[name], _alias(model, name)
+            form, alias = forms(model)[name], documented(name)
             if item.node.shape is not Shape.NULL or form.opaque:
                 data[alias] = self.bind(form, item.node, under(path, alias))
         self.between += prefixed(model.check(data), path)
@@ -522,17 +477,17 @@ class _Binder:
 @cache
 def _field_names(model: type[Properties]) -> Mapping[str, str]:
     """The Python name of each field, by its documented name in lower case."""
-    return {(info.alias or name).casefold(): name for name, info in model.model_fields.items()}
+    return {documented(name).casefold(): name for name in model.__struct_fields__}
 
 
-def _alias(model: type[Properties], name: str) -> str:
-    info = model.model_fields.get(name)
-    return (info.alias or name) if info else name
+def _spelled(known: Mapping[str, str], written: str) -> str:
+    name = known.get(written.casefold())
+    return documented(name) if name else written
 
 
 def _unknown(model: type[Properties], items: Sequence[Field], path: Path) -> list[Fault]:
     """A fault for each unknown field, up to UNKNOWN_MAX."""
-    aliases = {_alias(model, name).casefold(): _alias(model, name) for name in model.model_fields}
+    aliases = {folded: documented(name) for folded, name in _field_names(model).items()}
     faults = [_unknown_field(aliases, item, path) for item in items[:UNKNOWN_MAX]]
     if len(items) > UNKNOWN_MAX:
         left = f"has {len(items) - UNKNOWN_MAX} more unknown fields"

@@ -8,7 +8,8 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Annotated, Literal, get_args
 
-from pydantic import AfterValidator, BeforeValidator, Field, WrapValidator
+import msgspec
+from msgspec import Meta
 
 from skep.model.errors import Fault
 from skep.model.placeholders import example
@@ -53,6 +54,7 @@ from skep.specs.runtime_options import (
     expand_dns,
     expand_logging,
 )
+from skep.specs.schema import After, Around, Before, Properties, Short
 from skep.specs.short_forms import (
     VARIABLE,
     constraint_fault,
@@ -68,8 +70,6 @@ from skep.specs.validation import (
     Duration,
     Image,
     Name,
-    Properties,
-    Short,
     duration_s,
     objects,
     size_bytes,
@@ -85,7 +85,7 @@ _NONE = (0, "0%")
 PROGRESS_DEADLINE_S = Rolling().progress_deadline_s
 
 
-def amount_of(what: str) -> BeforeValidator:
+def amount_of(what: str) -> Before:
     """A validator for a number of `what`, or a percentage of the desired count."""
 
     def check(given: object) -> object:
@@ -97,7 +97,7 @@ def amount_of(what: str) -> BeforeValidator:
             raise ValueError("must not be negative" if given < 0 else f"must be at most {COUNT_MAX}")
         return given
 
-    return BeforeValidator(check)
+    return Before(check)
 
 
 def both_zero(given: Mapping[str, object]) -> Iterator[Fault]:
@@ -123,9 +123,9 @@ def _is_ratio(given: object) -> object:
     return given
 
 
-Action = Annotated[FailureAction, BeforeValidator(_is_action)]
-Ratio = Annotated[float, BeforeValidator(_is_ratio)]
-Count = Annotated[int, Field(ge=0, le=COUNT_MAX)]
+Action = Annotated[FailureAction, Before(_is_action)]
+Ratio = Annotated[float, Before(_is_ratio)]
+Count = Annotated[int, Meta(ge=0, le=COUNT_MAX)]
 
 _ALTERNATIVES = {("Parallelism", "Order"): ("MaxSurge", "MaxUnavailable"), ("Delay", "Monitor"): ("MinReady",)}
 """Docker's rollout settings, and the settings that they replace."""
@@ -282,7 +282,7 @@ def _or_forever(given: object, validate: Callable[[object], float]) -> float:
     return math.inf if given == FOREVER else validate(given)
 
 
-def _at_least(least: float, shown: str, *, or_zero: bool = True) -> AfterValidator:
+def _at_least(least: float, shown: str, *, or_zero: bool = True) -> After:
     """A validator for a minimum. With `or_zero`, it also accepts 0, which means unset."""
 
     def check(amount: float) -> float:
@@ -290,7 +290,7 @@ def _at_least(least: float, shown: str, *, or_zero: bool = True) -> AfterValidat
             raise ValueError(f"must be at least {shown}")
         return amount
 
-    return AfterValidator(check)
+    return After(check)
 
 
 def _octal(given: object) -> object:
@@ -302,13 +302,13 @@ def _octal(given: object) -> object:
 
 
 Words = Annotated[tuple[str, ...], Short(short_forms.words)]
-Cpus = Annotated[float, Field(ge=0, le=CPUS_MAX), _at_least(CPUS_MIN, f"{CPUS_MIN:g}")]
+Cpus = Annotated[float, Meta(ge=0, le=CPUS_MAX), _at_least(CPUS_MIN, f"{CPUS_MIN:g}")]
 Memory = Annotated[ByteSize, _at_least(MEMORY_MIN, "4MiB")]
 CheckTime = Annotated[Duration, _at_least(DURATION_MIN_S, "1ms")]
 Label = Annotated[str, validated_by(label_fault)]
 ScopedLabels = Annotated[dict[Annotated[str, validated_by(scoped_label_fault)], str], Short(short_forms.labels)]
 Variable = Annotated[str, validated_by(_variable_fault)]
-FileMode = Annotated[int, BeforeValidator(_octal), Field(ge=0, le=0o7777)]
+FileMode = Annotated[int, Before(_octal), Meta(ge=0, le=0o7777)]
 
 _MOUNT_TYPES_BY_FIELD = {
     "Driver": ("volume",),
@@ -325,8 +325,8 @@ _MOUNT_TYPES_BY_FIELD = {
 class PortPart(Properties):
     """An entry of `Ports`."""
 
-    target: Annotated[int, Field(ge=1, le=65535)]
-    published: Annotated[int, Field(ge=0, le=65535)] = 0
+    target: Annotated[int, Meta(ge=1, le=65535)]
+    published: Annotated[int, Meta(ge=0, le=65535)] = 0
     protocol: Literal["tcp", "udp", "sctp"] = "tcp"
     mode: Literal["ingress", "host"] = "ingress"
     host_ip: Address = ""
@@ -335,7 +335,7 @@ class PortPart(Properties):
         return Port(self.target, self.published, self.protocol, self.mode, self.host_ip)
 
 
-class MountPart(Properties):
+class MountPart(Properties, kw_only=True):
     """An entry of `Mounts`."""
 
     type: MountType | None = None
@@ -343,8 +343,8 @@ class MountPart(Properties):
     source: str = ""
     read_only: bool = False
     driver: Word = ""
-    options: Options = Field(default_factory=dict)
-    labels: ScopedLabels = Field(default_factory=dict)
+    options: Options = msgspec.field(default_factory=dict)
+    labels: ScopedLabels = msgspec.field(default_factory=dict)
     no_copy: bool = False
     subpath: Annotated[str, validated_by(_subpath_fault)] = ""
     propagation: Propagation | None = None
@@ -412,7 +412,7 @@ class NetworkPart(Properties):
 
     name: Annotated[str, validated_by(network_fault)]
     aliases: tuple[Word, ...] = ()
-    options: Options = Field(default_factory=dict)
+    options: Options = msgspec.field(default_factory=dict)
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -428,7 +428,7 @@ class LimitsPart(Properties):
 
     cpus: Cpus = 0.0
     memory: Memory = 0
-    pids: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
+    pids: Annotated[int, Meta(ge=0, le=2**31 - 1)] = 0
 
 
 class ReservationsPart(Properties):
@@ -436,7 +436,7 @@ class ReservationsPart(Properties):
 
     cpus: Cpus = 0.0
     memory: Memory = 0
-    generic: dict[Word, Annotated[int, Field(ge=1, le=2**63 - 1)]] = Field(default_factory=dict)
+    generic: dict[Word, Annotated[int, Meta(ge=1, le=2**63 - 1)]] = msgspec.field(default_factory=dict)
 
 
 class ResourcesPart(Properties):
@@ -462,7 +462,7 @@ class HealthCheckPart(Properties):
     test: Annotated[tuple[str, ...], Short(short_forms.health_test)]
     interval: CheckTime = 0.0
     timeout: CheckTime = 0.0
-    retries: Annotated[int, Field(ge=0, le=2**31 - 1)] = 0
+    retries: Annotated[int, Meta(ge=0, le=2**31 - 1)] = 0
     start_period: CheckTime = 0.0
     start_interval: CheckTime = 0.0
 
@@ -490,7 +490,7 @@ def _test_fault(test: tuple[object, ...]) -> str:
 class FilePart(Properties):
     """An entry of `Secrets` or `Configs`."""
 
-    source: Annotated[str, Field(min_length=1)]
+    source: Annotated[str, Meta(min_length=1)]
     target: str = ""
     uid: Annotated[str, validated_by(_id_fault)] = "0"
     gid: Annotated[str, validated_by(_id_fault)] = "0"
@@ -504,10 +504,8 @@ class RestartPart(Properties):
     """`Restart`: whether and how often an exited container is replaced."""
 
     policy: RestartPolicy = "always"
-    max_attempts: Annotated[int, Field(ge=0, le=RESTARTS_MAX)] = 0
-    window: Annotated[Duration, _at_least(WINDOW_MIN_S, "1s", or_zero=False), WrapValidator(_or_forever)] = (
-        RESTART_WINDOW_S
-    )
+    max_attempts: Annotated[int, Meta(ge=0, le=RESTARTS_MAX)] = 0
+    window: Annotated[Duration, _at_least(WINDOW_MIN_S, "1s", or_zero=False), Around(_or_forever)] = RESTART_WINDOW_S
     delay: Duration | None = None
 
     @classmethod
@@ -522,7 +520,7 @@ class RestartPart(Properties):
 Files = tuple[Annotated[FilePart, Short(short_forms.file_ref)], ...]
 
 
-class WorkloadDocument(Properties):
+class WorkloadDocument(Properties, kw_only=True):
     """A workload in a spec file."""
 
     kind: Literal["workload"] = "workload"
@@ -532,8 +530,8 @@ class WorkloadDocument(Properties):
     cluster: Name | None = None
     command: Words = ()
     args: Words = ()
-    env: Annotated[dict[Variable, str], Short(short_forms.env)] = Field({})
-    labels: Annotated[dict[Label, str], Short(short_forms.labels)] = Field({})
+    env: Annotated[dict[Variable, str], Short(short_forms.env)] = msgspec.field(default_factory=dict)
+    labels: Annotated[dict[Label, str], Short(short_forms.labels)] = msgspec.field(default_factory=dict)
     ports: tuple[Annotated[PortPart, Short(short_forms.port)], ...] = ()
     mounts: tuple[Annotated[MountPart, Short(short_forms.mount)], ...] = ()
     networks: tuple[Annotated[NetworkPart, Short(short_forms.network)], ...] = ()
@@ -550,8 +548,8 @@ class WorkloadDocument(Properties):
     privileged: bool = False
     devices: tuple[Annotated[DevicePart, Short(expand_device)], ...] = ()
     gpus: Annotated[GpusPart | None, Short(expand_gpus)] = None
-    service_labels: ScopedLabels = Field(default_factory=dict)
-    container_labels: ScopedLabels = Field(default_factory=dict)
+    service_labels: ScopedLabels = msgspec.field(default_factory=dict)
+    container_labels: ScopedLabels = msgspec.field(default_factory=dict)
     unset_env: tuple[Variable, ...] = ()
     go_templates: bool = False
     hostname: Hostname = ""
@@ -563,9 +561,9 @@ class WorkloadDocument(Properties):
     stdin: bool = False
     stop_signal: Signal = ""
     capabilities: CapabilitiesPart | None = None
-    ulimits: Ulimits = Field(default_factory=dict)
-    sysctls: Options = Field(default_factory=dict)
-    oom_score_adj: Annotated[int, Field(ge=-1000, le=1000)] = 0
+    ulimits: Ulimits = msgspec.field(default_factory=dict)
+    sysctls: Options = msgspec.field(default_factory=dict)
+    oom_score_adj: Annotated[int, Meta(ge=-1000, le=1000)] = 0
     logging: Annotated[LoggingPart | None, Short(expand_logging)] = None
     dns: Annotated[DnsPart | None, Short(expand_dns)] = None
     extra_hosts: ExtraHosts = ()

@@ -13,7 +13,7 @@ from typing import Annotated, Any
 from weakref import WeakValueDictionary
 
 import msgspec
-from pydantic import StringConstraints
+from msgspec import Meta
 
 from skep.model.errors import Fault, InvalidError, RejectedError, UnavailableError
 from skep.model.json import RawJson
@@ -23,7 +23,8 @@ from skep.plugins.cloud.account import Account
 from skep.plugins.cloud.tags import Driver, Node, Request, merged
 from skep.plugins.registry import REQUEST_TAG
 from skep.ports import Clock
-from skep.specs.validation import Properties, RawProperties, read
+from skep.specs.schema import Properties
+from skep.specs.validation import RawProperties, read
 
 LOGICAL_ID_TAG, MACHINE_TAG = "LogicalID", "skep.machine"
 """MACHINE_TAG holds the name of each machine that this plugin created. Other machines are never touched."""
@@ -37,7 +38,7 @@ LISTED_WITHIN_S = 120.0
 UNLISTED_S = 3600.0
 """How long a location is blocked after its first machine was never listed."""
 
-_Text = Annotated[str, StringConstraints(min_length=1)]
+_Text = Annotated[str, Meta(min_length=1)]
 
 
 class CloudProperties(Properties):
@@ -47,7 +48,7 @@ class CloudProperties(Properties):
     size: _Text
     image: _Text
     location: str = ""
-    name_prefix: Annotated[str, StringConstraints(pattern=r"^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$")] = "skep"
+    name_prefix: Annotated[str, Meta(pattern=r"^[a-z]([a-z0-9-]{0,38}[a-z0-9])?$")] = "skep"
     authorized_key: str = ""
     options: RawProperties = "{}"
 

@@ -13,7 +13,7 @@ from typing import Annotated
 
 import msgspec
 import structlog
-from pydantic import AfterValidator, Field, StringConstraints
+from msgspec import Meta
 
 from skep.files import draft_of, write_atomically
 from skep.model.errors import BugError, Fault, InvalidError, RejectedError
@@ -22,7 +22,8 @@ from skep.model.machine import InstanceSpec
 from skep.plugins.registry import GROUP_TAG
 from skep.specs.go_json import GoDecodeError, fields
 from skep.specs.redaction import redacted
-from skep.specs.validation import ByteSize, Properties, read
+from skep.specs.schema import After, Properties
+from skep.specs.validation import ByteSize, read
 
 log = structlog.get_logger()
 
@@ -215,17 +216,17 @@ def _memory(size: int) -> int:
 class _Network(Properties):
     """The machines' Docker network, created if missing. The default subnet is a free one."""
 
-    name: Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$")] | None = None
-    subnet: Annotated[str, AfterValidator(_subnet)] | None = None
+    name: Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9_.-]{0,62}$")] | None = None
+    subnet: Annotated[str, After(_subnet)] | None = None
 
 
 class _Docker(Properties):
     """All fields are optional. `memory` and `cpus` limit the whole machine; 0 is no limit."""
 
-    image: Annotated[str, StringConstraints(min_length=1)] | None = None
+    image: Annotated[str, Meta(min_length=1)] | None = None
     network: _Network = _Network()
-    memory: Annotated[ByteSize, AfterValidator(_memory)] = 0
-    cpus: Annotated[float, Field(ge=0, le=4096)] = 0
+    memory: Annotated[ByteSize, After(_memory)] = 0
+    cpus: Annotated[float, Meta(ge=0, le=4096)] = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,8 @@ from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.plugins.templates import after
 from skep.ports import Advance, DrainRequest, FlavorPlugin, Joins, Plugins
-from skep.specs.validation import Properties, RawProperties, prefixed, read
+from skep.specs.schema import Properties
+from skep.specs.validation import RawProperties, prefixed, read
 
 DEPTH_MAX = 8
 """Maximum nesting of combos. Deeper nesting indicates a mistake or a plugin cycle."""

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Literal
 
-from pydantic import Field
+import msgspec
 
 from skep.model.errors import Fault, InvalidError, RejectedError
 from skep.model.json import RawJson
@@ -20,7 +20,8 @@ from skep.model.spec import Allocation
 from skep.model.state import Role
 from skep.plugins.flavors.vanilla import AttachmentProperties, attachment_faults
 from skep.specs.go_json import Decode, check_types, text, without_nulls
-from skep.specs.validation import Properties, read
+from skep.specs.schema import Properties
+from skep.specs.validation import read
 
 # --- Properties
 
@@ -49,8 +50,8 @@ class SwarmProperties(Properties):
     type: Literal["manager", "worker"]
     cluster: str = ""
     docker_restart_command: str = ""
-    engine_labels: dict[str, str] = Field(default_factory=dict)
-    attachments: dict[str, tuple[AttachmentProperties, ...]] = Field(default_factory=dict)
+    engine_labels: dict[str, str] = msgspec.field(default_factory=dict)
+    attachments: dict[str, tuple[AttachmentProperties, ...]] = msgspec.field(default_factory=dict)
     host: str = ""
     init_script_template_url: str = ""
     swarm_join_ip: str = ""

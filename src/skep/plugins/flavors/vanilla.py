@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 
-from pydantic import Field
+import msgspec
 
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
@@ -18,7 +18,8 @@ from skep.model.state import Health
 from skep.plugins.templates import FIELD, after, check_template, sample_values, script_of, template_values
 from skep.ports import Advance, DrainRequest, Fetch
 from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
-from skep.specs.validation import Properties, read
+from skep.specs.schema import Properties
+from skep.specs.validation import read
 
 # --- Attachments, also used by the flavor `swarm`
 
@@ -72,8 +73,8 @@ class VanillaProperties(Properties):
 
     init: tuple[str, ...] = ()
     init_script_template_url: str = ""
-    tags: dict[str, str] = Field(default_factory=dict)
-    attachments: dict[str, tuple[AttachmentProperties, ...]] = Field(default_factory=dict)
+    tags: dict[str, str] = msgspec.field(default_factory=dict)
+    attachments: dict[str, tuple[AttachmentProperties, ...]] = msgspec.field(default_factory=dict)
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:

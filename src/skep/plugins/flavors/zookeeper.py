@@ -13,7 +13,8 @@ from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.plugins.templates import after
 from skep.ports import Advance, DrainRequest
-from skep.specs.validation import Properties, read
+from skep.specs.schema import Properties
+from skep.specs.validation import read
 
 UNRECOGNIZED = Fault("Unrecognized node Type")
 NO_ADDRESSES = Fault("IP addresses are required as LogicalIDs for a ZooKeeper ensemble")

@@ -33,7 +33,8 @@ from skep.plugins.terraform.program import (
 from skep.plugins.terraform.resource import Wanted, encoded
 from skep.ports import Clock
 from skep.specs.redaction import redacted
-from skep.specs.validation import Properties, RawProperties, read
+from skep.specs.schema import Properties
+from skep.specs.validation import RawProperties, read
 
 log = structlog.get_logger()
 
