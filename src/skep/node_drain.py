@@ -10,8 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from random import Random
 
-import structlog
-
+from skep.logs import log
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
@@ -28,9 +27,6 @@ from skep.model.service_drain import (
 )
 from skep.model.state import Phase
 from skep.ports import Advance, Clock, Clusters, Engine
-
-log = structlog.get_logger()
-
 
 # --- Moving replicas off a node
 

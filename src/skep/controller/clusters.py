@@ -9,10 +9,9 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-import structlog
-
 from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import REPLACE_TAG, fingerprint, made_of, replace_sha
+from skep.logs import log
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, NotReadyError, SkepError
 from skep.model.machine import InstanceDescription, Membership
@@ -21,8 +20,6 @@ from skep.model.state import ClusterManager, ClusterState, Record, Role
 from skep.ports import Clock, Engine, Engines, Joins, Plugins, Store, can
 from skep.specs.canonical import to_json
 from skep.store.documents import TEXTS_MAX, SpecDocument, cluster_path, decode, encode, first_spec, spec_of
-
-log = structlog.get_logger()
 
 # --- Clusters and their managers
 

@@ -9,14 +9,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-import structlog
-
 from skep.controller.admission import ConflictCheck, SafetyCheck, Validator
 from skep.controller.clusters import Place, Topology
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
 from skep.controller.stacks.history import retried, rotated_objects
+from skep.logs import log
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, Role
@@ -32,7 +31,6 @@ if TYPE_CHECKING:
     from skep.controller.stacks.requests import StackRequests
     from skep.controller.stacks.survey import Survey
 
-log = structlog.get_logger()
 
 WRITE_ATTEMPTS = 10
 """Attempts to write a spec that is being changed concurrently."""

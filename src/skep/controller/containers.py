@@ -4,12 +4,11 @@ import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-import structlog
-
 from skep.controller.adoption import Adopter, Adoptions, Choice, left_alone, place_of
 from skep.controller.container_inventory import ContainerInventory, Found, Listing
 from skep.controller.engines import StaticClusters
 from skep.controller.ownership import OwnerProbe, keeper_of, kept_name
+from skep.logs import log
 from skep.model import placeholders
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container
 from skep.model.errors import (
@@ -28,8 +27,6 @@ from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Obse
 from skep.planner import container_spec, data_mounts, service_spec
 from skep.planner.container_spec import image_asked_for, matches_body
 from skep.ports import Advance, Engine, InspectsContainers, can
-
-log = structlog.get_logger()
 
 _UNHEALTHY = ".unhealthy"
 """Ends the name of a container that skep stopped for bad health. Its exit code 0 does not mean success."""

@@ -11,13 +11,12 @@ from contextlib import suppress
 from dataclasses import replace
 from random import Random
 
-import structlog
-
 from skep.controller.backend import DrainScope
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.reconciler import Drains
 from skep.controller.repository import EventLog
 from skep.controller.revisions import attribution
+from skep.logs import log
 from skep.model.engine import Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError
 from skep.model.nodes import DRAIN_LABEL, Availability, Drain, availability_of, drain_of, has_stale_label, labels_with
@@ -26,8 +25,6 @@ from skep.model.views import DrainEffectView
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, pending_replicas
 from skep.planner.drain_effects import drain_effects, harm
 from skep.ports import Clock, Engine, Store
-
-log = structlog.get_logger()
 
 MARK = "draining/"
 """Store prefix for the clusters with unfinished drains."""

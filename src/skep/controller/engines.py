@@ -11,13 +11,10 @@ from dataclasses import dataclass, field, replace
 from math import inf
 from urllib.parse import urlsplit
 
-import structlog
-
+from skep.logs import log
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import NotFoundError, SkepError
 from skep.ports import Clock, Engine, Engines
-
-log = structlog.get_logger()
 
 # --- Lost engines and partitions
 

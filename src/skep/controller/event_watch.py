@@ -8,18 +8,15 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
-import structlog
-
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.engines import StaticClusters
+from skep.logs import log
 from skep.model.engine import ClusterKind, EngineEvent
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.spec import Key, Kind
 from skep.planner.container_spec import OWNERS
 from skep.planner.service_spec import CONTROLLER_LABEL, STATE_LABEL, WORKLOAD_LABEL
 from skep.ports import Clock, Engine, InstancePlugin, Watchable, can
-
-log = structlog.get_logger()
 
 # --- Wake-ups
 

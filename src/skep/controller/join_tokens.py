@@ -8,14 +8,11 @@ from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-import structlog
-
 from skep.controller.clusters import ClusterRegistry
+from skep.logs import log
 from skep.model.errors import SkepError
 from skep.model.state import Role
 from skep.ports import Clock
-
-log = structlog.get_logger()
 
 QUIET_S = 75.0
 """Tokens are rotated after this long without a joining machine. It spans two resyncs of every group."""

@@ -5,14 +5,13 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
-import structlog
-
 from skep.controller import machine_identity
 from skep.controller.admission import SWARM_TAG
 from skep.controller.backend import DrainScope, Resolved
 from skep.controller.clusters import ClusterRegistry, Place, Topology, removed_first, why_astray
 from skep.controller.join_tokens import TokenRotation
 from skep.controller.revisions import apply_pause, as_settled
+from skep.logs import log
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
@@ -51,8 +50,6 @@ from skep.ports import (
 )
 from skep.specs.redaction import redacted
 from skep.store.documents import SpecDocument, first_spec, spec_of
-
-log = structlog.get_logger()
 
 # --- Cached flavor responses
 

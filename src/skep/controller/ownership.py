@@ -9,8 +9,7 @@ import re
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
-import structlog
-
+from skep.logs import log
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotReadyError, SkepError
 from skep.model.json import JsonObject
@@ -24,8 +23,6 @@ from skep.planner.service_spec import (
     format_kept,
 )
 from skep.ports import Clock, Engine
-
-log = structlog.get_logger()
 
 # --- Probes
 

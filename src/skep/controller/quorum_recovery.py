@@ -4,16 +4,13 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-import structlog
-
 from skep.controller.clusters import ClusterRegistry
+from skep.logs import log
 from skep.model.engine import EngineInfo
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError, did_you_mean
 from skep.model.state import ClusterManager
 from skep.planner.quorum import majority
 from skep.ports import Engines
-
-log = structlog.get_logger()
 
 ANSWER_S = 25.0
 """Timeout for probing a manager. Without a leader, it blocks requests for up to 20 s."""

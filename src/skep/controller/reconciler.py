@@ -18,14 +18,13 @@ from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from typing import Literal
 
-import structlog
-
 from skep.controller import ledger as ledgers
 from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
+from skep.logs import log
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError
 from skep.model.plan import ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key
@@ -40,8 +39,6 @@ from skep.planner.planner import plan as make_plan
 from skep.planner.rollout import why_failed
 from skep.ports import Actuator, Advance, Clock
 from skep.store.documents import SpecDocument
-
-log = structlog.get_logger()
 
 AUTHOR = "skep"
 """The author of automatic rollbacks and pauses."""

@@ -13,16 +13,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
-import structlog
-
 from skep.controller.reconciler import ReconcileResult
 from skep.controller.repository import SpecCatalog
 from skep.controller.views import ViewCache
+from skep.logs import log
 from skep.model.errors import BugError, SkepError, StaleTermError
 from skep.model.spec import Key, Kind
 from skep.ports import Clock
-
-log = structlog.get_logger()
 
 PAUSE_MIN_S, PAUSE_MAX_S = 0.001, 0.02
 """Bounds of the pause after a reconcile, which merges a burst of events into one wake-up.

@@ -11,9 +11,8 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
-import structlog
-
 from skep.infrakit.ports import GroupDocument, GroupPlugin, GroupStore, Leadership, LeaderStatus, StoredGroup
+from skep.logs import log
 from skep.model.errors import (
     BugError,
     InvalidError,
@@ -53,8 +52,6 @@ DESTROY_RETRY_MAX_S = 300.0
 group plugin retry all machines at once."""
 WHO = "infrakit-manager"
 """The author of the manager's own changes, in the group plugin's history."""
-
-log = structlog.get_logger()
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,12 +12,11 @@ from pathlib import Path
 from typing import TypeVar
 from urllib.parse import urlsplit
 
-import structlog
-
 from skep.discovery import LISTEN, find_plugin
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError
 from skep.infrakit.rpc_client import DEADLINES, Address, Deadline, Peer, RpcClient
+from skep.logs import log
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec, MemberHealth
@@ -25,8 +24,6 @@ from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.ports import Advance, DrainRequest
 from skep.specs.go_json import GoDecodeError, string
-
-log = structlog.get_logger()
 
 T = TypeVar("T")
 

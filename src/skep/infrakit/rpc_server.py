@@ -10,13 +10,12 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-import structlog
-
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import INVALID_REQUEST, SERVER_ERROR, Refusal, Request, decode_request, error, result
 from skep.infrakit.plugin_server import Answer, Application
 from skep.infrakit.ports import GroupPlugin
 from skep.infrakit.rpc_messages import Interface, hello_result, implements_result, read_nothing, types_result
+from skep.logs import log
 from skep.model.errors import BugError, Fault, InvalidError, SkepError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
@@ -29,7 +28,6 @@ COMMAS_MAX = 200_000
 """Limits the number of JSON values: parsing four million in 16 MiB took 1.4 GiB and blocked the server for 20 s. A spec
 has a few hundred. Commas in strings count too."""
 
-log = structlog.get_logger()
 
 T = TypeVar("T")
 

@@ -18,9 +18,9 @@ from functools import lru_cache
 from pathlib import Path
 
 import msgspec
-import structlog
 
 from skep.files import write_atomically
+from skep.logs import log
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
@@ -30,9 +30,6 @@ from skep.specs.go_json import go_escape, go_string
 from skep.specs.json_reader import read_json
 from skep.specs.schema import Properties
 from skep.specs.validation import RawProperties, read
-
-log = structlog.get_logger()
-
 
 # --- File format
 

@@ -17,12 +17,9 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
-import structlog
-
+from skep.logs import log
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.ports import Store
-
-log = structlog.get_logger()
 
 PRIVATE = 0o077
 """The permission bits of group and others, which must be clear."""

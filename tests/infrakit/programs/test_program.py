@@ -272,7 +272,7 @@ def test_the_log_has_gos_levels(tmp_path: Path, level: str, told: bool) -> None:
     with running(tmp_path, "--log", level) as program:
         code, errors = program.end()
     assert code == 0
-    assert ("serving" in errors) == told
+    assert (f"Listening at: {program.path}\n" in errors) == told
 
 
 def test_machines_go_to_the_folder_for_temporary_files(tmp_path: Path) -> None:
@@ -290,7 +290,7 @@ def test_no_level_of_the_log_tells_a_secret(tmp_path: Path) -> None:
         assert b'"error"' in program.call("Instance.Provision", {"Spec": {"Init": TOKEN, "Properties": TOKEN}}).body
         assert b'"error"' in program.call("Instance.Nope", {"Init": TOKEN}).body
         _, errors = program.end()
-    assert "serving" in errors
+    assert "Listening at: " in errors
     assert TOKEN not in errors
 
 

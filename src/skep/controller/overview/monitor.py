@@ -10,8 +10,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterat
 from contextlib import contextmanager, suppress
 from typing import TypeVar
 
-import structlog
-
 from skep.controller.overview.feed import Feed
 from skep.controller.overview.nodes import cluster_nodes, cluster_summary, group_nodes
 from skep.controller.overview.objects import ObjectSummary, summarise, tasks_of
@@ -22,6 +20,7 @@ from skep.controller.reconciler import LastReconcile
 from skep.controller.replica_views import Now
 from skep.controller.repository import EventLog
 from skep.controller.views import Changes
+from skep.logs import log
 from skep.model.errors import SkepError
 from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
 from skep.model.spec import Key, Kind
@@ -38,8 +37,6 @@ from skep.planner.problems import (
 )
 from skep.ports import Store
 from skep.store.documents import PROBLEMS_PATH, ReportedProblems, decode, encode
-
-log = structlog.get_logger()
 
 WATCHED_DELAY_S = 0.05
 """How long changes are collected before an update for watchers."""

@@ -9,19 +9,16 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-import structlog
-
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.engines import SILENT_MAX_PERCENT, StaticClusters
 from skep.controller.service_status import ENDED
 from skep.controller.workloads import CONTAINERS
+from skep.logs import log
 from skep.model.engine import LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
 from skep.model.errors import NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import object_at
 from skep.planner.container_spec import SHARES_OF_A_CORE
 from skep.ports import Clock, Engine, InspectsContainers, MeasuresContainers, can
-
-log = structlog.get_logger()
 
 POLL_S = 1.0
 """Shortest pause between readings for watchers. A Swarm has no events for its tasks."""

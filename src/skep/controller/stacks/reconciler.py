@@ -11,8 +11,6 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
-import structlog
-
 from skep.controller.preview import change_of
 from skep.controller.reconciler import AUTHOR, ReconcileResult, backup_hold
 from skep.controller.replica_views import Now
@@ -23,6 +21,7 @@ from skep.controller.stacks.history import adopts, current_deploy, differs, rest
 from skep.controller.stacks.views import with_services
 from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.views import key_view
+from skep.logs import log
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.spec import Key
 from skep.model.state import Deploy, Record, ServiceImage
@@ -41,8 +40,6 @@ from skep.planner.stack_deploy import (
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, StackOwner
-
-log = structlog.get_logger()
 
 POLL_S = 1.0
 """Interval of reconciles during a deploy or deletion. No event reports that a service has stayed up long enough."""

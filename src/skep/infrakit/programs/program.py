@@ -11,17 +11,14 @@ from pathlib import Path
 from typing import Any
 
 import click
-import structlog
 
 from skep import __version__
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
-from skep.logs import configure
+from skep.logs import log
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError
 from skep.settings.folders import home_folder, plugins_folder
 from skep.specs.validation import duration_s
-
-log = structlog.get_logger()
 
 LEVELS = ("critical", "critical", "error", "warning", "info", "debug")
 """Go's panic, fatal, error, warn, info and debug, by their numbers."""
@@ -127,7 +124,7 @@ def run(name: str, level: int, serve: Serve) -> None:
 
     The socket is claimed first, so that a second program with the same name changes nothing.
     """
-    configure(LEVELS[level], "console")
+    log.write_directly(LEVELS[level])
     try:
         asyncio.run(_run(name, serve))
     except Exception as error:  # the traceback is shown only with --log 5
@@ -157,7 +154,7 @@ async def _run(name: str, serve: Serve) -> None:
     with plugin_socket(name, folder) as listener:
         async with AsyncExitStack() as stack:
             app = await serve(stack, stop)
-            log.info("serving", plugin=name, socket=str(folder / name))
+            log.info(f"Listening at: {folder / name}")  # InfraKit's words, which scripts wait for
             await answer_on(listener, app, stop)
     log.info("stopped", plugin=name)
 

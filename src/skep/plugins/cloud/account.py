@@ -13,14 +13,12 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, TypeVar
 
-import structlog
-
+from skep.logs import log
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.plugins.cloud.tags import DIALECTS, Dialect, Driver, Node
 from skep.ports import Clock
 from skep.specs.redaction import redacted
 
-log = structlog.get_logger()
 T = TypeVar("T")
 
 CALLS_MAX = 8

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Annotated
 
 import msgspec
-import structlog
 from msgspec import Meta
 
 from skep.files import draft_of, write_atomically
+from skep.logs import log
 from skep.model.errors import BugError, Fault, InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceSpec
@@ -24,9 +24,6 @@ from skep.specs.go_json import GoDecodeError, fields
 from skep.specs.redaction import redacted
 from skep.specs.schema import After, Properties
 from skep.specs.validation import ByteSize, read
-
-log = structlog.get_logger()
-
 
 # --- Names, and the record on the volume
 

@@ -12,8 +12,8 @@ from enum import StrEnum
 from pathlib import Path
 
 import msgspec
-import structlog
 
+from skep.logs import log
 from skep.model.errors import BugError, Fault, InvalidError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
@@ -35,9 +35,6 @@ from skep.ports import Clock
 from skep.specs.redaction import redacted
 from skep.specs.schema import Properties
 from skep.specs.validation import RawProperties, read
-
-log = structlog.get_logger()
-
 
 # --- Batches
 

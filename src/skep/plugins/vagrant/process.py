@@ -14,15 +14,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-import structlog
-
+from skep.logs import log
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.plugins.idle_timeout import unless_idle
 from skep.plugins.vagrant.layout import FULL, LOG, notes_folder
 from skep.specs.redaction import redacted
-
-log = structlog.get_logger()
-
 
 # --- Process record
 
