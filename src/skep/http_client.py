@@ -4,12 +4,14 @@ import asyncio
 import ssl
 from functools import lru_cache
 from pathlib import Path
+from typing import TYPE_CHECKING
 from urllib.parse import unquote, urlsplit
-
-import aiohttp
 
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.specs.endpoints import shown_url
+
+if TYPE_CHECKING:
+    import aiohttp
 
 # --- TLS trust
 
@@ -83,6 +85,8 @@ class UrlFetch:
             raise NotFoundError(f"could not read {url}: {error.strerror}") from error
 
     async def _http(self, url: str) -> bytes:
+        import aiohttp  # noqa: PLC0415 - slow to import
+
         shown = shown_url(url)
         timeout = aiohttp.ClientTimeout(total=self._timeout_s)
         try:
@@ -97,8 +101,10 @@ class UrlFetch:
             raise UnavailableError(f"could not fetch {shown}: no response within {self._timeout_s:g} s") from error
         except (aiohttp.InvalidURL, aiohttp.TooManyRedirects) as error:
             raise InvalidError([Fault(f"could not fetch {shown}: {type(error).__name__}")]) from error
+        except aiohttp.ClientConnectorError as error:
+            raise UnavailableError(f"could not fetch {shown}: {error.os_error}") from error
         except (aiohttp.ClientError, OSError) as error:
-            raise UnavailableError(f"could not fetch {shown}: {_why(error)}") from error
+            raise UnavailableError(f"could not fetch {shown}: {str(error) or type(error).__name__}") from error
 
     def _bounded(self, url: str, content: bytes) -> bytes:
         if len(content) > self._bytes_max:
@@ -115,12 +121,6 @@ def _check_status(shown: str, status: int) -> None:
         raise RejectedError(f"could not fetch {shown}: HTTP {status}")
 
 
-def _why(error: Exception) -> str:
-    return (
-        str(error.os_error) if isinstance(error, aiohttp.ClientConnectorError) else str(error) or type(error).__name__
-    )
-
-
 # --- Size limits, because a server may send without end
 
 KIB, MIB = 1024, 1024 * 1024
@@ -130,18 +130,18 @@ class TooLongError(ValueError):
     """A response exceeds its size limit."""
 
 
-async def read_within(response: aiohttp.ClientResponse, bytes_max: int) -> bytearray:
+async def read_within(response: "aiohttp.ClientResponse", bytes_max: int) -> bytearray:
     """Reads the whole body. If it exceeds `bytes_max`, closes the connection and raises TooLongError."""
     body = bytearray()
     async for piece in response.content.iter_any():
         body += piece
         if len(body) > bytes_max:
             response.close()
-            raise TooLongError(f"its answer is longer than {_size(bytes_max)}")
+            raise TooLongError(f"its answer is longer than {shown_size(bytes_max)}")
     return body
 
 
-async def read_start(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
+async def read_start(response: "aiohttp.ClientResponse", bytes_max: int) -> bytes:
     """Reads at most `bytes_max` bytes of the body, and closes the connection if there are more."""
     body = bytearray()
     async for piece in response.content.iter_any():
@@ -152,15 +152,6 @@ async def read_start(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
     return bytes(body[:bytes_max])
 
 
-def _size(count: int) -> str:
+def shown_size(count: int) -> str:
+    """A limit in whole MiB or KiB."""
     return f"{count // MIB} MiB" if count >= MIB else f"{count // KIB} KiB"
-
-
-class BoundedResponse(aiohttp.ClientResponse):
-    """A size-limited response for libraries that read whole bodies."""
-
-    async def read(self) -> bytes:
-        """Reads the body, up to 1 MiB."""
-        if self._body is None:
-            self._body = bytes(await read_within(self, MIB))
-        return await super().read()

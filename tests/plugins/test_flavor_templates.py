@@ -12,7 +12,8 @@ from skep.model.machine import InstanceSpec
 from skep.model.spec import Allocation
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.swarm_host import HostCluster
-from skep.plugins.templates import METHODS, after, template_values
+from skep.plugins.init_scripts import after, template_values
+from skep.plugins.templates import METHODS
 from tests.fakes.engine import FakeEngines
 from tests.sim.loop import SimClock
 from tests.sim.world import World

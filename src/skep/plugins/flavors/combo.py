@@ -18,7 +18,7 @@ from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.plugins.templates import after
+from skep.plugins.init_scripts import after
 from skep.ports import Advance, DrainRequest, FlavorPlugin, Joins, Plugins
 from skep.specs.schema import Properties
 from skep.specs.validation import RawProperties, prefixed, read

@@ -35,8 +35,8 @@ from skep.plugins.flavors.swarm_script import (
     read_swarm,
 )
 from skep.plugins.flavors.vanilla import attachments_of
+from skep.plugins.init_scripts import after, check_template, sample_spec, sample_values, script_of, template_values
 from skep.plugins.registry import GROUP_TAG
-from skep.plugins.templates import after, check_template, sample_spec, sample_values, script_of, template_values
 from skep.ports import Advance, Clock, Clusters, DrainRequest, Engines, Fetch
 
 LIST_TIMEOUT_S = 2.0

@@ -15,7 +15,7 @@ from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.plugins.templates import FIELD, after, check_template, sample_values, script_of, template_values
+from skep.plugins.init_scripts import FIELD, after, check_template, sample_values, script_of, template_values
 from skep.ports import Advance, DrainRequest, Fetch
 from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
 from skep.specs.schema import Properties
