@@ -15,7 +15,8 @@ from urllib.parse import urlsplit
 from skep.discovery import LISTEN, find_plugin
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError
-from skep.infrakit.rpc_client import DEADLINES, Address, Deadline, Peer, RpcClient
+from skep.infrakit.plugin_connections import Address
+from skep.infrakit.rpc_client import DEADLINES, Deadline, Peer, RpcClient
 from skep.logs import log
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import RawJson

@@ -4,33 +4,17 @@ Plugins share no lock, so a hanging plugin blocks only its own callers.
 """
 
 import asyncio
-import errno
 import itertools
-import socket
-import ssl
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-import aiohttp
-from aiohttp.client_proto import ResponseHandler
-
-from skep.http_client import MIB, read_within, system_tls_context
+from skep.http_client import MIB
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError, decode_answer, encode_request
+from skep.infrakit.plugin_connections import Address, Connections
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.specs.go_json import GoDecodeError
-
-CONNECT_S = 5.0
-"""Allows for one or two lost packets. Without a timeout, InfraKit's client hung forever on a dead host."""
-
-CONNECT_RETRY_S = 0.005
-"""Retry interval while a plugin's listen backlog is full. Python servers default to a backlog of 5, and InfraKit's
-client loses the calls beyond it (infrakit-compat.md 2.1)."""
-
-IDLE_S = 4.0
-"""Keep-alive time. Shorter than the server's (uvicorn: 5 s), so that no call uses a closing connection."""
 
 LIST_BYTES_MAX = 64 * MIB
 """Enough for 50,000 machines with 1 KiB of tags each."""
@@ -87,16 +71,6 @@ DEADLINES = {
 """The timeout of each method, and the concurrency limit that applies to it."""
 
 
-@dataclass(frozen=True, slots=True)
-class Address:
-    """A plugin's address. `mark` changes when the socket is recreated, which means a new process."""
-
-    shown: str
-    socket: str = ""
-    url: str = "http://a/"
-    mark: tuple[int, ...] = ()
-
-
 class RpcClient:
     """Calls one plugin. `locate` returns its current address, or raises.
 
@@ -105,7 +79,7 @@ class RpcClient:
 
     def __init__(self, name: str, locate: Callable[[], Address], deadlines: Mapping[str, Deadline] = DEADLINES) -> None:
         self.name, self._locate, self._deadlines = name, locate, deadlines
-        self._line: _Line | None = None
+        self._connections: Connections | None = None
         self._ids = itertools.count(1)
         self._slots = {True: asyncio.Semaphore(ACTS_MAX), False: asyncio.Semaphore(READS_MAX)}
 
@@ -115,9 +89,9 @@ class RpcClient:
         return self._locate()
 
     async def close(self) -> None:
-        line, self._line = self._line, None
-        if line is not None:
-            await line.session.close()
+        if self._connections is not None:
+            self._connections.close()
+        self._connections = None
 
     async def call(self, method: str, params: RawJson) -> RawJson:
         """Calls a method. Raises RpcError for the plugin's errors, and UnavailableError without a valid response."""
@@ -127,106 +101,35 @@ class RpcClient:
             return decoded(self.name, method, await self._posted(method, body, deadline.seconds))
 
     async def _posted(self, method: str, body: bytes, seconds: float) -> bytes:
+        """The response's body, whatever its content type. With JSON, the status is ignored (infrakit-compat.md 2.1)."""
         address = self._locate()
         try:
-            async with asyncio.timeout(seconds), self._post(address, body) as response:
-                return await _read(response, LIST_BYTES_MAX if method in LISTS else ANSWER_BYTES_MAX)
+            async with asyncio.timeout(seconds):
+                bytes_max = LIST_BYTES_MAX if method in LISTS else ANSWER_BYTES_MAX
+                status, answer = await self._connections_to(address).post(body, bytes_max)
+            _check(status, answer)
         except TimeoutError as error:
             raise self._unavailable(method, address, f"no response within {seconds:g} s") from error
-        except (aiohttp.ClientConnectorError, OSError) as error:
-            raise self._unavailable(method, address, _reason(error)) from error
-        except (aiohttp.ClientError, ValueError) as error:
-            raise self._unavailable(method, address, f"incomplete or invalid response ({_reason(error)})") from error
+        except OSError as error:
+            raise self._unavailable(method, address, error.strerror or str(error) or type(error).__name__) from error
+        except ValueError as error:
+            raise self._unavailable(method, address, f"incomplete or invalid response ({error})") from error
+        return answer
 
     def _unavailable(self, method: str, address: Address, reason: str) -> UnavailableError:
         return UnavailableError(f"could not call {method} of plugin {self.name} at {address.shown}: {reason}")
 
-    @asynccontextmanager
-    async def _post(self, address: Address, body: bytes) -> AsyncIterator[aiohttp.ClientResponse]:
-        before, line = self._line, self._line_to(address)
-        line.users += 1
-        try:
-            if before is not None and before is not line and not before.users:
-                await before.session.close()
-            async with line.session.post(address.url, data=body, allow_redirects=False) as response:
-                yield response
-        finally:
-            line.users -= 1
-            if line is not self._line and not line.users:
-                await line.session.close()
-
-    def _line_to(self, address: Address) -> "_Line":
-        if self._line is None or self._line.address != address:
-            self._line = _Line(address, _session(address))
-        return self._line
+    def _connections_to(self, address: Address) -> Connections:
+        if self._connections is None or self._connections.address != address:
+            if self._connections is not None:
+                self._connections.close()
+            self._connections = Connections(address)
+        return self._connections
 
 
-class _Line:
-    """The connections to one socket."""
-
-    def __init__(self, address: Address, session: aiohttp.ClientSession) -> None:
-        self.address, self.session, self.users = address, session, 0
-
-
-class _RetryingConnector(aiohttp.UnixConnector):
-    """Retries while the backlog is full. asyncio mistakes that case for a connection, and loses the call."""
-
-    async def _create_connection(
-        self, req: aiohttp.ClientRequest, traces: object, timeout: aiohttp.ClientTimeout
-    ) -> ResponseHandler:
-        connected = await _connected(self.path)
-        _, protocol = await self._loop.create_unix_connection(self._factory, sock=connected)
-        return protocol
-
-
-async def _connected(path: str) -> socket.socket:
-    """Connects to a unix socket. Raises OSError."""
-    loop = asyncio.get_running_loop()
-    end_s = loop.time() + CONNECT_S
-    connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
-    try:
-        while True:
-            try:
-                connection.connect(path)
-                return connection
-            except BlockingIOError as error:
-                if loop.time() >= end_s:
-                    raise OSError(errno.EAGAIN, f"the connection was not accepted within {CONNECT_S:g} s") from error
-            await asyncio.sleep(CONNECT_RETRY_S)
-    except BaseException:
-        connection.close()
-        raise
-
-
-def _trust(url: str) -> ssl.SSLContext | bool:
-    return system_tls_context() if url.startswith("https:") else True
-
-
-def _session(address: Address) -> aiohttp.ClientSession:
-    """The pool has no limit, because RpcClient already limits concurrent calls."""
-    connector = (
-        _RetryingConnector(address.socket, limit=0, keepalive_timeout=IDLE_S)
-        if address.socket
-        else aiohttp.TCPConnector(limit=0, keepalive_timeout=IDLE_S, ssl=_trust(address.url))
-    )
-    return aiohttp.ClientSession(
-        connector=connector,
-        headers={"Content-Type": "application/json", "Accept-Encoding": "identity"},
-        timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_S),
-        cookie_jar=aiohttp.DummyCookieJar(),
-        skip_auto_headers=("Accept", "User-Agent"),
-    )
-
-
-async def _read(response: aiohttp.ClientResponse, bytes_max: int) -> bytes:
-    """The body, whatever its status and content type (infrakit-compat.md 2.1).
-
-    Raises ValueError if it is too long, or is an HTTP error without JSON.
-    """
-    body = bytes(await read_within(response, bytes_max))
-    if response.status != 200 and not body.lstrip().startswith(b"{"):
-        raise ValueError(f"status {response.status}: {_shown(body)}")
-    return body
+def _check(status: int, body: bytes) -> None:
+    if status != 200 and not body.lstrip().startswith(b"{"):
+        raise ValueError(f"status {status}: {body[:TEXT_MAX].decode(errors='replace').strip()}")
 
 
 def decoded(name: str, method: str, body: bytes) -> RawJson:
@@ -237,15 +140,6 @@ def decoded(name: str, method: str, body: bytes) -> RawJson:
         raise UnavailableError(
             f"plugin {name} answered {method} with {len(body)} bytes that are not JSON-RPC"
         ) from error
-
-
-def _shown(body: bytes) -> str:
-    return body[:TEXT_MAX].decode(errors="replace").strip()
-
-
-def _reason(error: Exception) -> str:
-    cause = error.os_error if isinstance(error, aiohttp.ClientConnectorError) else error
-    return (isinstance(cause, OSError) and cause.strerror) or str(cause) or type(cause).__name__
 
 
 # --- Handshakes of all InfraKit versions (infrakit-compat.md 2.3, 2.6)
