@@ -52,6 +52,7 @@ MAY_IMPORT_LATE = {
     "skep.cli.stack_deploy": frozenset({"model.spec", "specs.stack", "docker.registry_auth"}),
     "skep.cli.certs": frozenset({"certificates"}),
     "skep.cli.plugins": frozenset({"infrakit.cli"}),
+    "skep.cli.leftovers": frozenset({"infrakit.cli"}),
     "skep.cli.output": frozenset({"model.errors"}),
     "skep.cli.backup": frozenset({"store"}),
     "skep.cli.stack_files": frozenset({"specs", "model.errors"}),

@@ -597,6 +597,12 @@ COMMANDS = (
     Command("plugin ls", "plugins:ls", OUTPUT, client=False),
     Command("plugin start", "plugins:start", PLUGINS_TO_START, client=False, passes_on="flags"),
     Command("plugin stop", "plugins:stop", PLUGINS, client=False),
+    Command(
+        "plugin leftovers",
+        "leftovers:leftovers",
+        Parameter("group", metavar="[GROUP]", required=False, default=""),
+        OUTPUT,
+    ),
     Command("certs ca", "certs:ca", FOLDER, CA_DAYS, FORCE, OUTPUT, client=False),
     Command(
         "certs server",
@@ -658,7 +664,7 @@ SECTIONS = {
     "stack": "Deploy and manage stacks from Docker stack files.",
     "node": "List the nodes of Swarms.",
     "cluster": "Show the clusters that workloads run on.",
-    "plugin": "List, start and stop external plugins.",
+    "plugin": "Manage external plugins, and find their leftovers.",
     "certs": "Create, renew and list TLS certificates.",
     "config": "Validate settings and specs.",
 }

@@ -74,6 +74,11 @@ def _endpoints(folder: str) -> list[discovery.Endpoint]:
         raise Failure(f"can't read {folder}: {error.strerror}") from error
 
 
+def asked(folder: str) -> list[Plugin]:
+    """All plugins in the folder, each after a handshake."""
+    return [Plugin(one.name, one.address).ask() for one in _endpoints(folder)]
+
+
 def _local_plugin(folder: str, name: str) -> Plugin | None:
     found = discovery.find_plugin(folder, name)
     return Plugin(name, found.address) if found and found.is_local else None
@@ -107,7 +112,7 @@ def ls(form: str) -> None:
       skep plugin ls -o json
     """
     folder = plugins_folder()
-    found = [Plugin(one.name, one.address).ask() for one in _endpoints(folder)]
+    found = asked(folder)
     data = [
         {
             "name": one.name,

@@ -1,0 +1,97 @@
+"""The command `plugin leftovers`: machines and disks that external plugins still have, and that no group manages."""
+
+from __future__ import annotations
+
+from skep.cli.output import Failure, NoServer, Table, emit, show
+from skep.cli.plugins import ANSWERING, Plugin, asked, plugins_folder
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+    from typing import Any
+
+    from skep.cli.client import Client
+
+GROUP_TAG, DETACHED_TAG, KIND_TAG = "infrakit.group", "skep.detached", "skep.kind"
+
+LIST_S = 330.0
+"""The cloud plugin gives up a listing after 300 s."""
+
+ADVICE = (
+    "Check that no other controller manages these groups, and that you did not free them on purpose. To remove one:",
+    "  infrakit instance destroy --name PLUGIN ID",
+)
+
+
+def leftovers(client: Client, group: str, form: str) -> None:
+    """List machines and disks that no group manages.
+
+    Asks each running instance plugin for the machines of groups that neither the server nor a group plugin has, and
+    for disks and network interfaces without a machine. With GROUP, lists only that group's, and needs no server.
+
+    \b
+    Examples:
+      skep plugin leftovers
+      skep plugin leftovers workers -o json
+    """
+    folder = plugins_folder()
+    plugins = asked(folder)
+    sources = [one for one in plugins if _implements(one, "Instance")]
+    faults = [f"could not ask {one.name}: {one.detail}" for one in plugins if one.state != ANSWERING]
+    if not sources:
+        hint = "start one with `skep plugin start`, such as instance-cloud"
+        raise Failure("\n".join([f"no instance plugin is running in {folder}: {hint}", *faults]))
+    listed: list[dict[str, str]] = []
+    for source in sources:
+        try:
+            listed += _resources(source)
+        except Failure as error:
+            faults.append(str(error))
+    managed = _managed(client, plugins, needs_server=not group)  # read last, so that it has each new group
+    found = [r for r in listed if group in ("", r["group"]) and (r["kind"] != "machine" or r["group"] not in managed)]
+    table = Table(("PLUGIN", "GROUP", "KIND", "ID"), tuple(tuple(one.values()) for one in found))
+    nothing = f"Found no leftovers in {', '.join(one.name for one in sources)}."
+    if found or not faults:
+        emit(found, form, lambda: [*show(table), "", *ADVICE] if found else [nothing])
+    if faults:
+        raise Failure("\n".join(["the list is incomplete:", *faults]))
+
+
+def _implements(plugin: Plugin, interface: str) -> bool:
+    return any(kind.partition(" ")[0] == interface for kind in plugin.kinds)
+
+
+def _managed(client: Client, plugins: list[Plugin], *, needs_server: bool) -> set[str]:
+    """The groups of the server and of all group plugins."""
+    try:
+        groups = {view["name"] for view in client.get("/v1/groups")}
+    except NoServer as error:
+        if needs_server:
+            raise NoServer(f"{error}. Without a server, name the group: skep plugin leftovers GROUP") from error
+        groups = set()
+    for plugin in plugins:
+        if _implements(plugin, "Group"):
+            groups |= {spec.get("id", "") for spec in _items(plugin, "Group.InspectGroups", "{}", "Groups")}
+    return groups
+
+
+def _resources(plugin: Plugin) -> Iterator[dict[str, str]]:
+    """A plugin's machines and detached resources that have a group. Some plugins ignore the tags that are asked for."""
+    for wanted in ("{}", f'{{"{DETACHED_TAG}":"true"}}'):
+        for item in _items(plugin, "Instance.DescribeInstances", f'{{"Tags":{wanted}}}', "Descriptions"):
+            tags: Mapping[str, str] = item.get("tags") or {}
+            if GROUP_TAG in tags and (DETACHED_TAG in tags) == (DETACHED_TAG in wanted):
+                kind = tags.get(KIND_TAG, "machine")
+                yield {"plugin": plugin.name, "group": tags[GROUP_TAG], "kind": kind, "id": item.get("id", "")}
+
+
+def _items(plugin: Plugin, method: str, params: str, name: str) -> list[dict[str, Any]]:
+    """The objects in one field of a call's result. Their fields are in lower case, because Go ignores case."""
+    from skep.infrakit.cli import client, json_text, log  # noqa: PLC0415 - help does not need them
+
+    try:
+        result = client.BlockingClient(plugin.name, plugin.address, log.Log()).call(method, params, LIST_S)
+    except log.Failure as error:
+        raise Failure(f"could not ask {plugin.name}: {error}") from error
+    items = client.field(json_text.read(result), name) or ()
+    return [{field.lower(): value for field, value in item.items()} for item in items]
