@@ -6,6 +6,7 @@ be brought to do: {"destroy": "message"} lets removals fail, {"apply": 1} ends a
 """
 
 import json
+import os
 import re
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import uuid
 from pathlib import Path
 
 KNOWN = {"input", "triggers_replace", "provisioner", "lifecycle", "depends_on", "count", "//"}
+DATA = Path(os.environ.get("TF_DATA_DIR", ".terraform"))
 BACKEND = """
 Error: Backend initialization required, please run "terraform init"
 
@@ -172,9 +174,9 @@ def init(folder: Folder) -> int:
         text = f"Could not retrieve the list of available versions for provider hashicorp/{min(strange)}"
         print(f"\nError: Failed to query available provider packages\n\n{text}", file=sys.stderr)
         return 1
-    Path(".terraform").mkdir(exist_ok=True)
+    DATA.mkdir(exist_ok=True)
     if folder.backend:
-        Path(".terraform/terraform.tfstate").write_text("{}")
+        (DATA / "terraform.tfstate").write_text("{}")
     return 0
 
 
@@ -183,7 +185,7 @@ def main() -> int:
     folder = Folder()
     if verb == "init":
         return init(folder)
-    if folder.backend and not Path(".terraform/terraform.tfstate").exists():
+    if folder.backend and not (DATA / "terraform.tfstate").exists():
         if verb == "state":
             print(BACKEND, file=sys.stderr)
         else:

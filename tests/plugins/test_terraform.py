@@ -232,6 +232,24 @@ async def test_a_backend_is_set_up_when_it_is_needed(made: Bench) -> None:
     assert made.calls("init") == 1
 
 
+async def test_a_backends_state_is_read_again_with_tf_data_dir(made: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TF_DATA_DIR", "data")
+    monkeypatch.setattr("skep.plugins.terraform.program.REMOTE_CACHE_S", 0.0)
+    made.folder.mkdir()
+    (made.folder / "backend.tf.json").write_text('{"terraform":{"backend":{"local":{"path":"elsewhere.tfstate"}}}}')
+    reader = made.plugin()
+    assert await reader.describe({}) == []
+    name = await made.plugin().provision(spec("one"))
+    found = await only(reader)
+    assert (found.id, found.life) == (name, Life.RUNNING)
+
+
+async def test_a_machine_is_found_by_the_tags_in_its_properties(fake: Bench) -> None:
+    properties = RawJson(b'{"type":"terraform_data","value":{"input":{"tags":{"Tier":"web"}}}}')
+    name = await fake.plugin().provision(spec("one", properties))
+    assert [found.id for found in await fake.plugin().describe({"Tier": "web", "infrakit.group": "g"})] == [name]
+
+
 async def test_a_listing_and_a_creation_may_set_up_a_backend_at_once(made: Bench) -> None:
     made.folder.mkdir()
     (made.folder / "backend.tf.json").write_text('{"terraform":{"backend":{"local":{"path":"elsewhere.tfstate"}}}}')

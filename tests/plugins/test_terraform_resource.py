@@ -121,6 +121,21 @@ def test_a_file_is_read_back_as_it_was_asked_for(type: str) -> None:
     assert init_in(machine, text) == SPEC.init
 
 
+@pytest.mark.parametrize("type", sorted({*KINDS, "vsphere_virtual_machine"} - {"terraform_data"}))
+def test_a_file_is_read_back_with_the_tags_in_its_properties(type: str) -> None:
+    own = {"Tier": "Web", "number": 1, "infrakit.group": "other"}
+    field = KINDS[type].tags[0] if "openstack" in type else "tags"
+    text = encoded(NAME, wanted(type, {field: own}), InstanceSpec(tags=TAGS))
+    assert decoded(NAME, text).tags == {"Tier": "Web", "number": "1", **TAGS}
+
+
+def test_a_state_is_read_back_with_the_users_labels() -> None:
+    labels = written("hcloud_server", {"labels": {"tier": "web"}})["labels"]
+    machine = of_state("hcloud_server", NAME, {"labels": msgspec.Raw(msgspec.json.encode(labels))})
+    assert machine is not None
+    assert machine.tags == {"tier": "web", **TAGS}
+
+
 @pytest.mark.parametrize("type", sorted(KINDS))
 def test_a_state_is_read_back_as_it_was_asked_for(type: str) -> None:
     value = json.loads(msgspec.json.encode(written(type, {"note": 1})).replace(b"$${", b"${"))

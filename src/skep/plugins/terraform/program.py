@@ -12,12 +12,13 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import BinaryIO
 
 import msgspec
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.plugins.idle_timeout import unless_idle
 from skep.plugins.terraform.folder import TerraformFolder
@@ -149,6 +150,8 @@ class TerraformProgram:
     def __init__(self, program: str, folder: Path, environ: Mapping[str, str], timeouts: Timeouts) -> None:
         self._program, self._folder, self._environ = program, folder, environment(environ)
         self._timeouts = timeouts
+        self.data_folder = folder / (environ.get("TF_DATA_DIR") or ".terraform")
+        """Holds the backend's settings and the selected workspace."""
 
     async def init(self, lock: int) -> Outcome:
         """Fetch the providers that the files ask for, and set up the backend."""
@@ -344,7 +347,7 @@ class TerraformState:
     async def _current(self) -> States:
         async with self._reading:
             if not self._is_current():
-                mark, now_s = _mark(self._folder.path), self._clock.monotonic_s()
+                mark, now_s = self._current_mark(), self._clock.monotonic_s()
                 self._seen = await self._pulled()
                 self._mark, self._seen_s = mark, now_s
         return self._seen
@@ -364,9 +367,9 @@ class TerraformState:
         self._mark = None
 
     def _is_current(self) -> bool:
-        if self._mark is None or self._mark != _mark(self._folder.path):
+        if self._mark is None or self._mark != self._current_mark():
             return False
-        is_remote = (self._folder.path / ".terraform" / "terraform.tfstate").exists()
+        is_remote = (self._program.data_folder / "terraform.tfstate").exists()
         return not is_remote or self._clock.monotonic_s() < self._seen_s + REMOTE_CACHE_S
 
     async def _pulled(self) -> dict[str, InState]:
@@ -378,12 +381,12 @@ class TerraformState:
         except ValueError as error:  # invalid JSON or UTF-8
             raise UnavailableError(f"could not read Terraform's state in {self._folder.path}: {error}") from error
 
-
-def _mark(folder: Path) -> Mark:
-    """Return a stamp that changes with any local state file or the selected workspace."""
-    own = [folder / "terraform.tfstate", folder / ".terraform" / "environment"]
-    files = [*own, *sorted(folder.glob("terraform.tfstate.d/*/terraform.tfstate"))]
-    return tuple((str(file), *_stat(file)) for file in files)
+    def _current_mark(self) -> Mark:
+        """Return a stamp that changes with any local state file or the selected workspace."""
+        folder = self._folder.path
+        own = [folder / "terraform.tfstate", self._program.data_folder / "environment"]
+        files = [*own, *sorted(folder.glob("terraform.tfstate.d/*/terraform.tfstate"))]
+        return tuple((str(file), *_stat(file)) for file in files)
 
 
 def _stat(file: Path) -> tuple[int, int]:

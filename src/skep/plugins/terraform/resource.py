@@ -5,11 +5,11 @@ are also stored in a `//` comment, which Terraform ignores (infrakit-compat.md 5
 """
 
 import base64
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Mapping
 
 import msgspec
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
 from skep.plugins.cloud.tags import labelled, readable, unpacked
@@ -19,6 +19,8 @@ LOGICAL_ID_TAG, NAME_TAG = "LogicalID", "Name"
 
 Fields = dict[str, msgspec.Raw]
 """An object whose values stay as they were written."""
+
+_Tags = dict[str, str | int | float | bool] | list[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +49,8 @@ class Machine:
 class _Note(msgspec.Struct):
     tags: dict[str, str] = msgspec.field(name="Tags", default_factory=dict)
     logical_id: str | None = msgspec.field(name="LogicalID", default=None)
+    converted: dict[str, str] = msgspec.field(name="Converted", default_factory=dict)
+    """The user's tags as written, if they had to be converted to labels."""
 
 
 class _Comment(msgspec.Struct):
@@ -117,16 +121,17 @@ def encoded(name: str, wanted: Wanted, spec: InstanceSpec) -> bytes:
     """Return a machine's file. Raise RejectedError if Init or tags cannot be added to the user's properties."""
     kind, value = KINDS.get(wanted.type), dict(wanted.value)
     tags = _all_tags(name, spec)
+    note: dict[str, object] = {"Tags": dict(spec.tags), "LogicalID": spec.logical_id}
     if kind is not None:
-        _put_tags(value, kind, tags)
+        if converted := _put_tags(value, kind, tags):
+            note["Converted"] = converted
         _put_init(value, kind, spec.init)
         if kind.hostname:
             value["hostname"] = _raw(name)
     elif spec.init:
         kinds = ", ".join(KINDS)
         raise RejectedError(f"resource type {wanted.type} does not support Init; supported types: {kinds}")
-    note = {"skep": {"Tags": dict(spec.tags), "LogicalID": spec.logical_id}}
-    return msgspec.json.encode({"//": note, "resource": {wanted.type: {name: value}}})
+    return msgspec.json.encode({"//": {"skep": note}, "resource": {wanted.type: {name: value}}})
 
 
 def _all_tags(name: str, spec: InstanceSpec) -> dict[str, str]:
@@ -135,13 +140,14 @@ def _all_tags(name: str, spec: InstanceSpec) -> dict[str, str]:
     return tags if spec.logical_id is None else {**tags, LOGICAL_ID_TAG: spec.logical_id}
 
 
-def _put_tags(value: Fields, kind: Kind, tags: Mapping[str, str]) -> None:
-    """Merge a `tags` map from the user even if the provider uses labels, because InfraKit's specs contain one."""
-    given = _given_tags(_get(value, kind.tags), kind)
-    if kind.tags == ("labels",) and _is_object(value.get("tags")):
-        given |= readable(_given_tags(value.pop("tags"), kind))
+def _put_tags(value: Fields, kind: Kind, tags: Mapping[str, str]) -> dict[str, str]:
+    """Add the tags. If the provider uses labels, convert and return the `tags` map that InfraKit's specs contain."""
+    is_converted = kind.tags == ("labels",) and _is_object(value.get("tags"))
+    converted = _given_tags(value.pop("tags"), kind) if is_converted else {}
+    given = _given_tags(_get(value, kind.tags), kind) | readable(converted)
     safe = tags if kind.packs else {_plain(name): _plain(text) for name, text in tags.items()}
     _set(value, kind.tags, lambda _: _raw(kind.write(given, safe)))
+    return converted
 
 
 def _given_tags(raw: msgspec.Raw | None, kind: Kind) -> dict[str, str]:
@@ -149,14 +155,12 @@ def _given_tags(raw: msgspec.Raw | None, kind: Kind) -> dict[str, str]:
     if raw is None or bytes(raw).strip() == b"null":
         return {}
     try:
-        given = msgspec.json.decode(raw, type=dict[str, str | int | float | bool] | list[str])
+        given = msgspec.json.decode(raw, type=_Tags)
     except msgspec.DecodeError as error:
         raise RejectedError(
             f"tags can't be added to {'.'.join(kind.tags)}: it must be a map or a list of strings"
         ) from error
-    if isinstance(given, list):
-        return _parted(given)
-    return {name: text if isinstance(text, str) else str(text).lower() for name, text in given.items()}
+    return _as_tags(given)
 
 
 def _put_init(value: Fields, kind: Kind, init: str) -> None:
@@ -225,7 +229,7 @@ def _fields(raw: msgspec.Raw | None) -> Fields:
 
 
 def decoded(name: str, text: bytes) -> Machine:
-    """Decode a machine file written by skep or InfraKit. Raise ValueError if it is invalid."""
+    """Decode a machine file of skep or InfraKit, with the tags in its properties. Raise ValueError if it is invalid."""
     try:
         file = msgspec.json.decode(text, type=_File)
         comment = msgspec.convert(msgspec.json.decode(file.comment), _Comment) if _is_object(file.comment) else None
@@ -235,11 +239,19 @@ def decoded(name: str, text: bytes) -> Machine:
     if len(found) != 1 or sum(map(len, file.resource.values())) != 1:
         raise ValueError(f"the file must contain exactly one resource, named {name}")
     [(type, value)] = found
-    if comment is not None and comment.skep is not None:
-        return Machine(name, type, comment.skep.tags, comment.skep.logical_id)
-    path = KINDS[type].tags if type in KINDS else ("tags",)
-    tags = _tags_in(value.get("tags")) or _tags_in(_get(value, path))
-    return Machine(name, type, tags, tags.get(LOGICAL_ID_TAG))
+    kind = KINDS.get(type)
+    written = _tags_in(_get(value, kind.tags if kind else ("tags",)))
+    if comment is None or (note := comment.skep) is None:
+        tags = _tags_in(value.get("tags")) or written
+        return Machine(name, type, tags, tags.get(LOGICAL_ID_TAG))
+    added = _all_tags(name, InstanceSpec(tags=note.tags, logical_id=note.logical_id)) if kind else {}
+    own = _without(written, labelled(added) if kind and kind.packs else map(_plain, added))
+    return Machine(name, type, _without(own, readable(note.converted)) | note.converted | note.tags, note.logical_id)
+
+
+def _without(tags: Mapping[str, str], names: Iterable[str]) -> dict[str, str]:
+    dropped = set(names)
+    return {name: text for name, text in tags.items() if name not in dropped}
 
 
 def init_in(machine: Machine, text: bytes) -> str:
@@ -273,6 +285,8 @@ def of_state(type: str, name: str, attributes: Mapping[str, msgspec.Raw]) -> Mac
     tags = unpacked(written) if kind.packs else written
     if GROUP_TAG not in tags:
         return None
+    if kind.packs:
+        tags = _without(written, labelled(tags)) | tags
     logical_id = tags.pop(LOGICAL_ID_TAG, None)
     if tags.get(NAME_TAG) == name:
         del tags[NAME_TAG]
@@ -282,11 +296,12 @@ def of_state(type: str, name: str, attributes: Mapping[str, msgspec.Raw]) -> Mac
 def _tags_in(raw: msgspec.Raw | None) -> dict[str, str]:
     """Read tags from a map or a list of `name:value`. Other values give no tags."""
     try:
-        value = msgspec.json.decode(raw, type=dict[str, str] | list[str] | None) if raw is not None else None
+        return _as_tags(msgspec.json.decode(raw, type=_Tags)) if raw is not None else {}
     except msgspec.DecodeError:
         return {}
-    return _parted(value) if isinstance(value, list) else value or {}
 
 
-def _parted(pairs: list[str]) -> dict[str, str]:
-    return {name: text for name, _, text in (pair.partition(":") for pair in pairs)}
+def _as_tags(given: _Tags) -> dict[str, str]:
+    if isinstance(given, list):
+        return {name: text for name, _, text in (pair.partition(":") for pair in given)}
+    return {name: text if isinstance(text, str) else str(text).lower() for name, text in given.items()}
