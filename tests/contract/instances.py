@@ -22,7 +22,6 @@ from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.model.errors import InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
-from skep.plugins.cloud.instances import CloudInstances
 from skep.plugins.docker.instances import DockerInstances
 from skep.plugins.file import FileInstances
 from skep.plugins.simulator import SimulatorInstances
@@ -31,7 +30,8 @@ from skep.plugins.vagrant.process import Vagrant
 from skep.ports import Bootable, HoldsImages, Reachable, Startable, Watchable
 from tests.engines import newer
 from tests.engines.host import HostEngine
-from tests.fakes.cloud import Cloud
+from tests.fakes.clouds import CLOUDS
+from tests.fakes.clouds.cloud import Cloud
 from tests.fakes.vagrant import FakeVagrant
 from tests.plugins.terraform_programs import PLAIN, PROGRAMS, bench
 
@@ -200,27 +200,24 @@ async def _with_resources(check: Check, program: str, folder: Path) -> None:
     await check(World(made.plugin(), "echo ran", runs, stop, PLAIN, faulty))
 
 
-async def _in_a_cloud(check: Check) -> None:
-    """Init is not run: that it was handed over as it is is its trace."""
-    cloud, clock = Cloud(), SystemClock()
-    account = cloud.account(clock)
+async def _in_a_cloud(check: Check, cloud: Cloud) -> None:
+    """Init is not run: that the cloud has it as user data is its trace."""
 
     async def runs(instance: str) -> int:
-        return cloud.inits(instance)
+        return sum(m.user_data.count("echo ran") for m in cloud.machines.values() if instance.endswith(m.id))
 
     async def stop(instance: str) -> None:
         raise AssertionError("the plugin can't start machines")
 
-    properties = RawJson(b'{"Provider":"dummy","Size":"1","Image":"any"}')
-    faulty = RawJson(b'{"Provider":"dummy","Size":"1","Image":"any","Nonsense":1}')
-    try:
-        await check(World(CloudInstances({"dummy": account}, clock), "echo ran", runs, stop, properties, faulty))
-    finally:
-        account.close()
+    await check(World(cloud.plugin(), "echo ran", runs, stop, cloud.properties(), cloud.properties(Nonsense=1)))
 
 
-def _cloud(check: Check) -> None:
-    asyncio.run(_in_a_cloud(check))
+def _cloud(provider: str) -> Callable[..., None]:
+    def run(check: Check, tmp_path: Path) -> None:
+        with CLOUDS[provider](tmp_path).serving() as cloud:
+            asyncio.run(_in_a_cloud(check, cloud))
+
+    return run
 
 
 def _terraform(program: str) -> Callable[..., None]:
@@ -243,6 +240,7 @@ KINDS: list[Kind] = [
     Kind("vagrant", _vagrant, ("tmp_path",), abilities=frozenset()),
     Kind("simulator", _simulator, abilities=frozenset({Bootable, Startable, Watchable})),
     *(Kind(f"terraform-{program}", _terraform(program), ("tmp_path",), abilities=frozenset()) for program in PROGRAMS),
+    *(Kind(f"cloud-{name}", _cloud(name), ("tmp_path",), abilities=frozenset()) for name in CLOUDS),
     Kind("file-over-a-socket", _file_over_a_socket, ("tmp_path",), abilities=frozenset(), remote=True),
     Kind("simulator-over-a-socket", _simulator_over_a_socket, abilities=frozenset(), remote=True),
     Kind("docker", _docker, ("host_engine", "node_image"), (pytest.mark.docker,)),

@@ -1,391 +1,351 @@
-"""Machines of clouds: known by their tags alone, made once however the cloud misbehaves, nothing else touched."""
+"""The plugin `cloud` under lagging lists and outages, and each provider's own rules.
+
+tests/contract/test_clouds.py has the behaviour that all providers share.
+"""
 
 import asyncio
-import inspect
-import json
+import subprocess
+import sys
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
-from libcloud.common.google import GoogleBaseError
-from libcloud.compute.drivers.digitalocean import DigitalOcean_v2_NodeDriver
-from libcloud.compute.drivers.openstack import OpenStack_2_NodeDriver
-from libcloud.compute.providers import get_driver
+from libcloud.compute.drivers import azure_arm
 
 from skep.model.errors import InvalidError, NotFoundError, RefusedError, RejectedError, UnavailableError
-from skep.model.json import RawJson
-from skep.model.machine import InstanceDescription, InstanceSpec
-from skep.model.state import Life
-from skep.plugins.cloud.account import CALLS_MAX, TRIES_MAX, credentials, open_accounts
-from skep.plugins.cloud.instances import LAG_S, CloudInstances
-from skep.plugins.cloud.tags import DIALECTS, merged
-from tests.fakes.cloud import DIALECT, EXAMPLE, Cloud, node
+from skep.plugins.cloud.account import Account, credentials, open_accounts
+from skep.plugins.cloud.instances import LAG_S, UNLISTED_S, CloudInstances
+from tests.fakes.clouds import CLOUDS
+from tests.fakes.clouds.cloud import FAILED, KEY, Cloud, HandClock, Request
+from tests.plugins.cloud_machines import INIT, ids, leftovers, spec
 
-PROPERTIES = {"Provider": "dummy", "Size": "2", "Image": "img-1", "Location": "London Loft"}
-
-
-class HandClock:
-    """Time that passes only while somebody sleeps."""
-
-    def __init__(self) -> None:
-        self.now_s = 1000.0
-        self.slept: list[float] = []
-
-    def monotonic_s(self) -> float:
-        return self.now_s
-
-    def wall_s(self) -> float:
-        return self.now_s
-
-    async def sleep(self, seconds: float) -> None:
-        self.slept.append(seconds)
-        self.now_s += seconds
-        await asyncio.sleep(0)
+Opener = Callable[[str], Cloud]
 
 
 @pytest.fixture
-def clock() -> HandClock:
-    return HandClock()
+def opened(tmp_path: Path) -> Iterator[Opener]:
+    with ExitStack() as stack:
+        yield lambda provider: stack.enter_context(CLOUDS[provider](tmp_path).serving())
 
 
 @pytest.fixture
-def cloud() -> Cloud:
-    return Cloud()
+def cloud(opened: Opener) -> Cloud:
+    return opened("openstack")
 
 
 @pytest.fixture
-def plugin(cloud: Cloud, clock: HandClock) -> CloudInstances:
-    return another(cloud, clock)
+def plugin(cloud: Cloud) -> CloudInstances:
+    return cloud.plugin()
 
 
-def another(cloud: Cloud, clock: HandClock) -> CloudInstances:
-    """As after a restart."""
-    return CloudInstances({"dummy": cloud.account(clock)}, clock)
-
-
-def spec(request: str = "", logical_id: str | None = None, **more: object) -> InstanceSpec:
-    tags = {"infrakit.group": "g", "infrakit.config_sha": "aB/c="} | ({"skep.request": request} if request else {})
-    return InstanceSpec(RawJson(json.dumps(PROPERTIES | more).encode()), tags, "echo ran", logical_id)
-
-
-async def ids(plugin: CloudInstances) -> list[str]:
-    return [item.id for item in await plugin.describe({})]
-
-
-async def only(plugin: CloudInstances) -> InstanceDescription:
-    [found] = await plugin.describe({})
-    return found
-
-
-async def test_a_machine_is_made_of_what_the_properties_name(plugin: CloudInstances, cloud: Cloud) -> None:
-    await plugin.provision(spec(NamePrefix="web", Options={"ex_note": "mine", "ex_metadata": {"own": "1"}}))
-    [made] = cloud.nodes
-    assert made.name.startswith("web-")
-    assert made.extra["location"] == "London Loft"
-    assert (made.extra["note"], made.extra["metadata"]["own"]) == ("mine", "1")
-
-
-async def test_a_key_is_handed_over(plugin: CloudInstances, cloud: Cloud) -> None:
-    await plugin.provision(spec(AuthorizedKey="ssh-ed25519 AAAA"))
-    assert cloud.nodes[0].extra["key"] == "ssh-ed25519 AAAA"
-
-
-async def test_a_cloud_that_goes_by_names_is_asked_for_no_choices(cloud: Cloud, clock: HandClock) -> None:
-    account = cloud.account(clock, dialect=replace(DIALECT, by_name=True))
-    await CloudInstances({"dummy": account}, clock).provision(spec(Size="tiny", Location="europe-west1-b"))
-    assert cloud.nodes[0].extra["location"] == "europe-west1-b"
-
-
-async def test_a_call_that_hangs_is_given_up(clock: HandClock) -> None:
-    cloud = Cloud(hung=threading.Event())
-    with pytest.raises(UnavailableError, match=r"no response within 0\.1 s"):
-        await another(cloud, clock).describe({})
-    assert cloud.hung is not None
-    cloud.hung.set()
-
-
-async def test_tags_and_logical_id_are_read_back_by_whoever_asks(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock
-) -> None:
-    name = await plugin.provision(spec("one", "pet"))
-    for reader in (plugin, another(cloud, clock)):
-        found = await only(reader)
-        assert (found.id, found.logical_id, found.tags) == (name, "pet", spec("one").tags)
-
-
-async def test_machines_of_others_are_neither_listed_nor_removed(plugin: CloudInstances, cloud: Cloud) -> None:
-    """The dummy cloud has two machines of its own, 1 and 2."""
-    for instance in ("dummy:1", "dummy:2", "other:1", "1", ""):
-        await plugin.destroy(instance)
-    assert await plugin.describe({}) == []
-    assert cloud.calls["destroy"] == 0
-
-
-async def test_a_creation_is_repeated_by_another_process_and_finds_its_machine(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock
-) -> None:
-    assert await plugin.provision(spec("one")) == await another(cloud, clock).provision(spec("one"))
-    assert cloud.calls["create"] == 1
+# --- Requests and lagging lists
 
 
 async def test_a_request_that_comes_twice_at_once_is_one_machine(plugin: CloudInstances, cloud: Cloud) -> None:
-    names = await asyncio.gather(*(plugin.provision(spec("one")) for _ in range(3)))
-    assert (len(set(names)), cloud.calls["create"]) == (1, 1)
+    names = await asyncio.gather(*(plugin.provision(spec(cloud, "one")) for _ in range(3)))
+    assert (len(set(names)), cloud.creations) == (1, 1)
 
 
-async def test_a_request_that_failed_and_comes_twice_again_is_one_machine(clock: HandClock) -> None:
-    """Who waited for the one that failed, and who comes after it, wait for each other."""
-    cloud = Listed(refused="no")
-    plugin = another(cloud, clock)
-    first, second = (asyncio.create_task(plugin.provision(spec("one"))) for _ in range(2))
+async def test_a_request_that_failed_and_comes_twice_again_is_one_machine(plugin: CloudInstances, cloud: Cloud) -> None:
+    cloud.refusal = "no"
+    first, second = (asyncio.create_task(plugin.provision(spec(cloud, "one"))) for _ in range(2))
+    cloud.before = lambda request: setattr(cloud, "refusal", "" if cloud.listings > 1 else "no")
     await asyncio.wait([first])
-    cloud.refused = ""
-    third = asyncio.create_task(plugin.provision(spec("one")))
+    third = asyncio.create_task(plugin.provision(spec(cloud, "one")))
     assert isinstance(first.exception(), RejectedError)
     assert await second == await third
-    assert len(cloud.nodes) == 1
+    assert cloud.creations == 1
 
 
-class Listed(Cloud):
-    """Where a creation takes as long as somebody may look meanwhile."""
-
-    def begin(self, call: str) -> None:
-        super().begin(call)
-        if call == "create" and not self.refused:
-            before = self.calls["list"]
-            for _ in range(20):
-                time.sleep(0 if self.calls["list"] > before else 0.01)
-
-
-async def test_a_creation_without_an_answer_is_looked_for(plugin: CloudInstances, cloud: Cloud) -> None:
-    """The cloud made it and its answer was lost; listings do not know of it at once either."""
-    cloud.lost, cloud.unseen = 1, 3
-    name = await plugin.provision(spec("one"))
-    assert await plugin.provision(spec("one")) == name
-    assert cloud.calls["create"] == 1
-
-
-async def test_a_creation_that_was_not_done_is_told(plugin: CloudInstances, cloud: Cloud) -> None:
-    await ids(plugin)
+async def test_an_unanswered_creation_that_never_shows_is_an_outage(opened: Opener) -> None:
+    """Amazon's URL holds the user data, and a connection error quotes the URL."""
+    cloud = opened("ec2")
     cloud.lost, cloud.unseen = 1, 50
-    with pytest.raises(UnavailableError, match=r"could not create machine skep-.* on dummy: gateway timeout"):
-        await plugin.provision(spec("one"))
+    with pytest.raises(UnavailableError, match=r"create machine skep-\w+ on ec2: read timed out with url: /$"):
+        await cloud.plugin().provision(spec(cloud, "one"))
 
 
-async def test_a_listing_that_lacks_what_was_just_made_is_not_believed(plugin: CloudInstances, cloud: Cloud) -> None:
-    """Or a group would make it again."""
-    name = await plugin.provision(spec("one"))
+@pytest.mark.parametrize("provider", ["azure_arm", "ec2", "gce"])
+async def test_a_machine_that_a_listing_lacks_is_not_created_twice(opened: Opener, provider: str) -> None:
+    cloud = opened(provider)
+    instance = await cloud.plugin().provision(spec(cloud, "one"))
+    cloud.unseen = 1
+    assert (await cloud.plugin().provision(spec(cloud, "one")), cloud.creations) == (instance, 1)
+
+
+async def test_a_listing_that_lacks_a_new_machine_is_not_believed(plugin: CloudInstances, cloud: Cloud) -> None:
+    name = await plugin.provision(spec(cloud, "one"))
     cloud.unseen = 2
     assert await ids(plugin) == [name]
-    assert await plugin.provision(spec("one")) == name
+    assert await plugin.provision(spec(cloud, "one")) == name
 
 
-async def test_a_machine_that_is_never_listed_is_removed_and_no_other_is_made(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock
-) -> None:
-    """Google lists the zone of the credentials alone unless asked for all: a machine elsewhere was made every ten
-    minutes."""
+async def test_a_location_whose_first_machine_is_never_listed_is_blocked(plugin: CloudInstances, cloud: Cloud) -> None:
     cloud.unseen = 10_000
-    tries = await asyncio.gather(*(plugin.provision(spec(str(n))) for n in range(3)), return_exceptions=True)
+    wanted = [spec(cloud, str(number), Location="basement") for number in range(3)]
+    tries = await asyncio.gather(*map(plugin.provision, wanted), return_exceptions=True)
     assert [type(error) for error in tries] == [RejectedError] * 3
-    assert "Check that the credentials cover London Loft" in str(tries[0])
-    assert (cloud.nodes, cloud.calls["create"]) == ([], 1)
+    assert "Check that the credentials cover basement" in str(tries[0])
+    assert (cloud.machines, cloud.creations, await ids(plugin)) == ({}, 1, [])
+    cloud.unseen, cloud.clock.now_s = 0, cloud.clock.now_s + UNLISTED_S
+    assert [await plugin.provision(wanted[0])] == await ids(plugin)
+
+
+async def test_an_unlisted_machine_is_not_doubled_after_an_outage(plugin: CloudInstances, cloud: Cloud) -> None:
+    cloud.unseen = 10_000
+    cloud.before = lambda request: setattr(cloud, "away", cloud.listings == 2)
+    with pytest.raises(UnavailableError):
+        await plugin.provision(spec(cloud, "one"))
+    cloud.listings, cloud.clock.now_s = 3, cloud.clock.now_s + 2 * LAG_S
+    [made] = await ids(plugin)
+    await plugin.destroy(made)
+    assert cloud.machines == {}
+
+
+async def test_a_machine_that_was_deleted_by_hand_is_missed_in_time(plugin: CloudInstances, cloud: Cloud) -> None:
+    await plugin.provision(spec(cloud, "one"))
+    cloud.machines.clear()
+    cloud.clock.now_s += LAG_S
     assert await ids(plugin) == []
 
 
-async def test_a_machine_that_is_listed_late_is_waited_for_once(plugin: CloudInstances, cloud: Cloud) -> None:
-    cloud.unseen = 5
-    await plugin.provision(spec("one"))
-    listings = cloud.calls["list"]
-    await plugin.provision(spec("two"))
-    assert cloud.calls["list"] == listings + 1
-
-
-async def test_a_machine_that_was_removed_behind_our_back_is_missed_in_time(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock
-) -> None:
-    await plugin.provision(spec("one"))
-    cloud.nodes.clear()
-    clock.now_s += LAG_S
+async def test_a_new_machine_that_the_cloud_has_ended_is_missed_at_once(opened: Opener) -> None:
+    cloud = opened("ec2")
+    plugin = cloud.plugin()
+    await plugin.provision(spec(cloud, "one"))
+    [made] = cloud.machines.values()
+    made.state = FAILED
+    assert await ids(plugin) == []
+    cloud.machines.clear()
     assert await ids(plugin) == []
 
 
-@pytest.mark.parametrize(("state", "status"), [("terminated", ""), ("unknown", "shutting-down")])
-async def test_a_new_machine_that_the_cloud_has_ended_is_missed_at_once(
-    plugin: CloudInstances, cloud: Cloud, state: str, status: str
-) -> None:
-    """And stays so when it is not listed any more, or by a part of the cloud that knows less."""
-    await plugin.provision(spec("one"))
-    [made] = cloud.nodes
-    was, made.state, made.extra["status"] = made.state, state, status
-    assert await ids(plugin) == []
-    cloud.nodes.clear()
-    assert await ids(plugin) == []
-    made.state, made.extra["status"] = was, ""
-    cloud.nodes.append(made)
-    assert await ids(plugin) == []
-
-
-async def test_a_new_machine_that_is_listed_without_its_tags_is_known(plugin: CloudInstances, cloud: Cloud) -> None:
-    """Some clouds take tags after they have made a machine."""
-    name = await plugin.provision(spec("one"))
-    cloud.nodes[0].extra = {}
-    assert await ids(plugin) == [name]
-
-
-async def test_a_machine_that_is_still_listed_while_it_goes_is_gone_and_comes_back_if_it_stays(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock
-) -> None:
-    name = await plugin.provision(spec("one"))
+async def test_a_destroyed_machine_that_stays_is_listed_again(plugin: CloudInstances, cloud: Cloud) -> None:
+    name = await plugin.provision(spec(cloud, "one"))
     cloud.undying = True
     await plugin.destroy(name)
     assert await ids(plugin) == []
-    clock.now_s += LAG_S
+    cloud.clock.now_s += LAG_S
     assert await ids(plugin) == [name]
 
 
-async def test_of_two_machines_of_a_request_both_are_listed_and_one_is_the_answer(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock
-) -> None:
-    """A cloud that doubles a creation: the group removes the one that is too much."""
-    first = await plugin.provision(spec("one"))
-    twin = node("running", dict(cloud.nodes[0].extra))
-    twin.id = "999"
-    cloud.nodes.append(twin)
-    again = another(cloud, clock)
-    assert await again.provision(spec("one")) == first
-    assert await ids(again) == [first, "dummy:999"]
+async def test_twins_are_both_listed_and_one_answers_the_request(plugin: CloudInstances, cloud: Cloud) -> None:
+    first = await plugin.provision(spec(cloud, "one"))
+    cloud.add(replace(*cloud.machines.values()), "999")
+    assert await cloud.plugin().provision(spec(cloud, "one")) == first
+    assert await ids(plugin) == [first, "openstack:999"]
 
 
-async def test_throttled_calls_wait_as_long_as_the_cloud_says(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock
-) -> None:
-    cloud.throttled.update(list=2, create=1)
-    await plugin.provision(spec("one"))
-    assert clock.slept == [7, 7, 7]
-    assert len(cloud.nodes) == 1
+async def test_concurrent_callers_share_a_listing(plugin: CloudInstances, cloud: Cloud) -> None:
+    await asyncio.gather(*(ids(plugin) for _ in range(40)))
+    assert cloud.listings == 1
 
 
-async def test_a_cloud_that_throttles_for_ever_is_to_be_asked_later(plugin: CloudInstances, cloud: Cloud) -> None:
-    cloud.throttled.update(list=1000)
-    with pytest.raises(UnavailableError, match="could not list the machines on dummy"):
-        await plugin.describe({})
-    assert cloud.calls["list"] == TRIES_MAX
+async def test_one_unreachable_account_fails_the_whole_list(cloud: Cloud) -> None:
+    def refuse(request: Request) -> None:
+        if "digitalocean" in request.host:
+            raise ConnectionError("connection refused")
+
+    cloud.before = refuse
+    accounts = open_accounts({"openstack": cloud.credentials(), "digitalocean": {"key": "k"}}, cloud.clock)
+    with pytest.raises(UnavailableError, match="on digitalocean: connection refused"):
+        await ids(CloudInstances(accounts, cloud.clock))
+    await accounts["openstack"].machines()
 
 
-async def test_a_cloud_that_does_not_answer_gives_no_half_list(clock: HandClock) -> None:
-    """Unknown is not absent: half a list would have the rest made anew."""
-    here, away = Cloud(), Cloud(away=True)
-    plugin = CloudInstances({"dummy": here.account(clock), "other": away.account(clock, "other")}, clock)
-    await plugin.provision(spec("one"))
-    with pytest.raises(UnavailableError, match="on other: connection refused"):
-        await plugin.describe({})
+async def test_a_call_that_hangs_is_given_up(cloud: Cloud) -> None:
+    release = threading.Event()
+    account = Account("openstack", cloud.credentials(), cloud.clock, timeout_s=0.1)
+    with pytest.raises(UnavailableError, match=r"no response within 0\.1 s"):
+        await account.call("wait", lambda driver: release.wait(30))
+    release.set()
 
 
-async def test_many_at_once_are_a_few_calls_and_few_listings(plugin: CloudInstances, cloud: Cloud) -> None:
-    await asyncio.gather(*(plugin.provision(spec(str(number))) for number in range(40)))
-    assert len(await ids(plugin)) == 40
-    assert cloud.calls["list"] <= 3
-    assert 1 <= cloud.together <= CALLS_MAX
+async def test_a_failed_start_gives_the_clouds_reason(plugin: CloudInstances, cloud: Cloud) -> None:
+    cloud.doomed = True
+    with pytest.raises(RejectedError, match=r"openstack could not start machine skep-\w+: No valid host was found"):
+        await plugin.provision(spec(cloud, "one"))
 
 
-async def test_a_refusal_is_told_in_the_clouds_words_without_secrets(plugin: CloudInstances, cloud: Cloud) -> None:
-    cloud.refused = "quota exceeded:"
-    with pytest.raises(RejectedError, match=r"quota exceeded: \[hidden\] \[hidden\]$"):
-        await plugin.provision(spec("one"))
+# --- Properties
 
 
 @pytest.mark.parametrize(
-    ("given", "told"),
+    ("provider", "given", "paths"),
     [
-        ({"Size": "99"}, "dummy has no size 99; it has 1, 2, 3, 4"),
-        ({"Location": "Moon"}, "dummy has no location Moon; it has 1, 2, 3"),
-    ],
-)
-async def test_what_the_cloud_does_not_have_is_told_with_what_it_has(
-    plugin: CloudInstances, given: dict[str, object], told: str
-) -> None:
-    with pytest.raises(RejectedError, match=told):
-        await plugin.provision(spec("one", **given))
-
-
-@pytest.mark.parametrize(
-    ("given", "paths"),
-    [
-        ({"Provider": "gce"}, ["Provider"]),
-        ({"Options": {"name": "x", "ex_note": 1}}, ["Options.name"]),
-        ({"Options": [1]}, ["Options"]),
-        ({"Provider": "gce", "Options": {"image": "x"}}, ["Provider", "Options.image"]),
-        ({"Size": "", "NamePrefix": "Web_1"}, ["Size", "NamePrefix"]),
+        ("ec2", {"Provider": "gce", "AuthorizedKey": "~/.ssh/id.pub"}, ["AuthorizedKey", "Provider"]),
+        ("ec2", {"Size": "", "NamePrefix": "Web_1"}, ["NamePrefix", "Size"]),
+        ("ec2", {"Options": {"name": "x", "ex_maxcount": 2}}, ["Options.ex_maxcount", "Options.name"]),
+        ("ec2", {"Options": {"ex_blockdevicemappings": "big"}}, ["Options.ex_blockdevicemappings"]),
+        ("ec2", {"Location": "us-east-1a"}, ["Location"]),
+        ("ec2", {"AuthorizedKey": KEY, "Options": {"ex_keyname": "k"}}, ["AuthorizedKey"]),
+        ("gce", {"Options": {"ex_image_family": "f"}}, ["Options.ex_image_family"]),
+        ("digitalocean", {"Location": "", "Size": "gpu-h100x1-80gb"}, ["Location", "Size"]),
+        ("azure_arm", {"AuthorizedKey": "", "Image": "debian"}, ["AuthorizedKey", "Image"]),
+        ("azure_arm", {"Options": {"ex_network": "", "ex_nic": "n"}}, ["Options.ex_network", "Options.ex_nic"]),
     ],
 )
 async def test_every_fault_of_the_properties_is_told(
-    plugin: CloudInstances, given: dict[str, object], paths: list[str]
+    opened: Opener, provider: str, given: dict[str, Any], paths: list[str]
 ) -> None:
+    cloud = opened(provider)
     with pytest.raises(InvalidError) as caught:
-        await plugin.validate(spec(**given).properties)
-    assert sorted(fault.path for fault in caught.value.faults) == sorted(paths)
+        await cloud.plugin().validate(cloud.properties(**given))
+    assert sorted(fault.path for fault in caught.value.faults) == paths
+
+
+@pytest.mark.parametrize(("provider", "field"), [("azure_arm", "region"), ("gce", "datacenter")])
+async def test_an_account_without_a_location_needs_one_in_the_spec(opened: Opener, provider: str, field: str) -> None:
+    cloud = opened(provider)
+    plugin = cloud.plugin(**{field: ""})
+    with pytest.raises(InvalidError, match="Location: is required"):
+        await plugin.validate(cloud.properties())
+    assert [await plugin.provision(spec(cloud, "one", Location=cloud.elsewhere))] == await ids(plugin)
 
 
 @pytest.mark.parametrize(
-    ("state", "extra", "life"),
+    ("provider", "options"),
     [
-        ("running", {}, Life.RUNNING),
-        ("pending", {}, Life.PENDING),
-        ("stopped", {}, Life.STOPPED),
-        ("stopped", {"status": "TERMINATED"}, Life.STOPPED),
-        ("error", {}, Life.DEAD),
-        ("unknown", {}, Life.UNKNOWN),
-        ("unknown", {"status": "shutting-down"}, None),
-        ("terminated", {}, None),
+        ("azure_arm", {"ex_storage_account": "old"}),
+        ("openstack", {"ex_blockdevicemappings": [{"source_type": "image", "delete_on_termination": False}]}),
     ],
 )
-async def test_a_life_is_what_the_cloud_says(
-    plugin: CloudInstances, cloud: Cloud, state: str, extra: dict[str, object], life: Life | None
+async def test_only_new_specs_are_refused_for_disks_that_get_lost(
+    opened: Opener, provider: str, options: dict[str, Any]
 ) -> None:
-    cloud.nodes.append(node(state, {"metadata": dict(EXAMPLE.tags), **extra}))
-    assert [item.life for item in await plugin.describe({})] == ([life] if life else [])
+    cloud = opened(provider)
+    with pytest.raises(InvalidError, match="must be true"):
+        await cloud.plugin().validate(cloud.properties(Options=options))
+    assert [await cloud.plugin().provision(spec(cloud, "one", Options=options))] == await ids(cloud.plugin())
 
 
-def _as_listed(options: Mapping[str, object], provider: str) -> dict[str, object]:
-    """What a driver tells of a machine that was made with these arguments."""
-    names = {
-        "ec2": ("tags", "ex_metadata"),
-        "openstack": ("metadata", "ex_metadata"),
-        "azure_arm": ("tags", "ex_tags"),
-        "gce": ("labels", "ex_labels"),
-    }
-    if provider == "digitalocean":
-        return dict(options["ex_create_attr"])  # type: ignore[call-overload, no-any-return]
-    name, argument = names[provider]
-    return {name: options[argument]}
+async def test_an_unknown_size_is_told_with_the_sizes_of_all_pages(plugin: CloudInstances, cloud: Cloud) -> None:
+    with pytest.raises(RejectedError, match=r"openstack has no size huge; it has m1\.nano, m1\.small, m1\.tiny$"):
+        await plugin.provision(spec(cloud, "one", Size="huge"))
 
 
-VERSIONS = {"digitalocean": DigitalOcean_v2_NodeDriver, "openstack": OpenStack_2_NodeDriver}
-"""Drivers that libcloud chooses by the version of the API."""
+async def test_the_users_tags_and_user_data_are_kept(plugin: CloudInstances, cloud: Cloud) -> None:
+    await plugin.provision(spec(cloud, "one", Options={"ex_metadata": {"own": "1"}, "ex_userdata": "#!/bin/bash"}))
+    assert len(await plugin.describe({"own": "1", "infrakit.group": "g"})) == 1
+    assert [machine.user_data for machine in cloud.machines.values()] == [f"#!/bin/bash\n{INIT}"]
 
 
-@pytest.mark.parametrize("provider", sorted(DIALECTS))
-def test_arguments_are_those_of_libclouds_driver_and_tags_come_back(provider: str) -> None:
-    dialect = DIALECTS[provider]
-    options = dialect.options(EXAMPLE)
-    driver = VERSIONS.get(provider) or get_driver(provider)
-    assert set(options) | dialect.objects <= set(inspect.signature(driver.create_node).parameters)
-    assert EXAMPLE.init in json.dumps(options)
-    assert dialect.tags(node("running", _as_listed(options, provider))) == EXAMPLE.tags
-    assert dialect.tags(node("running", {})) == {}
-    assert set(dialect.everywhere) <= set(inspect.signature(driver.list_nodes).parameters)
+@pytest.mark.parametrize(("provider", "region"), [("ec2", "eu-west-1"), ("openstack", "RegionOne")])
+async def test_the_accounts_region_is_a_location(opened: Opener, provider: str, region: str) -> None:
+    cloud = opened(provider)
+    await cloud.plugin().provision(spec(cloud, "one", Location=region))
+    assert [machine.place for machine in cloud.machines.values()] == [cloud.home]
 
 
-def test_arguments_of_the_user_are_joined_with_ours() -> None:
-    given = {"ex_create_attr": {"tags": ["mine"], "ipv6": True}, "ex_user_data": "first", "networks": ["n"], "ex_x": 1}
-    own = {"ex_create_attr": {"tags": ["ours"]}, "ex_user_data": "then"}
-    joined = merged(given, own, frozenset({"networks"}))
-    assert joined["ex_create_attr"] == {"tags": ["mine", "ours"], "ipv6": True}
-    assert (joined["ex_user_data"], joined["networks"][0].id, joined["ex_x"]) == ("first\nthen", "n", 1)
+# --- Detached resources
+
+
+@pytest.mark.parametrize(
+    ("provider", "options"),
+    [
+        ("ec2", {"ex_blockdevicemappings": [{"DeviceName": "/dev/sdb", "Ebs": {"DeleteOnTermination": False}}]}),
+        ("gce", {"ex_disk_auto_delete": False}),
+    ],
+)
+async def test_kept_disks_are_listed_and_can_be_destroyed(
+    opened: Opener, provider: str, options: dict[str, Any]
+) -> None:
+    cloud = opened(provider)
+    plugin = cloud.plugin()
+    for request in "abc":
+        await plugin.destroy(await plugin.provision(spec(cloud, request, Options=options)))
+    disks = await leftovers(cloud.plugin())
+    assert [(disk.tags["infrakit.group"], disk.tags["skep.kind"]) for disk in disks] == [("g", "disk")] * 3
+    assert await ids(plugin) == []
+    next(iter(cloud.parts.values())).tags = {}
+    for disk in disks:
+        await plugin.destroy(disk.id)
+    assert [part.tags for part in cloud.parts.values()] == [{}]
+
+
+async def test_azures_reservation_of_an_interface_is_waited_out(opened: Opener) -> None:
+    cloud = opened("azure_arm")
+    cloud.refusal, cloud.reserved = "over quota", 36
+    with pytest.raises(RejectedError, match=r"\[hidden\]$"):
+        await cloud.plugin().provision(spec(cloud, "one"))
+    assert cloud.parts == {}
+
+
+async def test_a_failed_clean_up_is_told_and_its_rest_is_listed(opened: Opener) -> None:
+    cloud = opened("azure_arm")
+    cloud.refusal, cloud.reserved, plugin = "over quota", 1000, cloud.plugin()
+    with pytest.raises(
+        RejectedError, match=r"over quota.*`skep plugin leftovers`.*could not destroy network interface"
+    ):
+        await plugin.provision(spec(cloud, "one"))
+    cloud.reserved, [interface] = 0, await leftovers(plugin)
+    assert (interface.tags["infrakit.group"], interface.tags["skep.kind"]) == ("g", "network interface")
+    await plugin.destroy(interface.id)
+    assert cloud.parts == {}
+
+
+async def test_an_azure_machine_of_the_first_release_goes_with_its_parts(
+    opened: Opener, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(azure_arm, "time", SimpleNamespace(time=time.time, sleep=lambda seconds: None))
+    cloud = opened("azure_arm")
+    instance = await cloud.plugin().provision(spec(cloud, "one"))
+    [made] = cloud.machines.values()
+    made.more["storageProfile"]["osDisk"]["deleteOption"] = "Detach"
+    del made.more["networkProfile"]["networkInterfaces"][0]["properties"]
+    for part in cloud.parts.values():
+        part.tied = False
+    await cloud.plugin().destroy(instance)
+    assert (cloud.machines, cloud.parts) == ({}, {})
+
+
+# --- Single providers
+
+
+async def test_amazon_takes_a_region_that_libcloud_does_not_know(opened: Opener) -> None:
+    cloud = opened("ec2")
+    hosts: set[str] = set()
+    cloud.before = lambda request: hosts.add(request.host)
+    await cloud.plugin(region="eu-moon-9").provision(spec(cloud, "one"))
+    assert hosts == {"ec2.eu-moon-9.amazonaws.com"}
+
+
+async def test_google_says_how_to_name_a_public_image(opened: Opener) -> None:
+    cloud = opened("gce")
+    with pytest.raises(RejectedError, match="name a public image by its path"):
+        await cloud.plugin().provision(spec(cloud, "one", Image="other"))
+
+
+@pytest.mark.parametrize(
+    "given", [{"startup-script": "first"}, {"items": [{"key": "startup-script", "value": "first"}]}]
+)
+async def test_google_takes_the_projects_image_and_the_users_script(opened: Opener, given: dict[str, Any]) -> None:
+    cloud = opened("gce")
+    await cloud.plugin().provision(spec(cloud, "one", Image="own", Options={"ex_metadata": given}))
+    [made] = cloud.machines.values()
+    assert made.user_data == f"first\n{INIT}"
+    assert made.more["disks"][0]["initializeParams"]["sourceImage"].endswith("/projects/my-1/global/images/own")
+
+
+async def test_a_droplet_deleted_between_two_pages_hides_no_other(opened: Opener) -> None:
+    cloud = opened("digitalocean")
+    first, *rest = [await cloud.plugin().provision(spec(cloud, request)) for request in "abc"]
+
+    def delete(request: Request) -> None:
+        if request.query["page"] == "2":
+            cloud.machines.pop(first.partition(":")[2], None)
+
+    cloud.before = delete
+    assert await ids(cloud.plugin()) == rest
+
+
+# --- Accounts
 
 
 def test_credentials_come_from_the_environment_and_from_a_file_of_ones_own(tmp_path: Path) -> None:
@@ -409,40 +369,16 @@ def test_credentials_come_from_the_environment_and_from_a_file_of_ones_own(tmp_p
     assert "secret-but-broken" not in str(caught.value)
 
 
-async def test_an_account_is_opened_by_libclouds_name(clock: HandClock) -> None:
-    assert list(open_accounts({"digitalocean": {"key": "k"}}, clock)) == ["digitalocean"]
-    given = {"key": "k", "secret": "a-secret", "ex_force_auth_url": "http://keystone.example"}
-    opened = open_accounts({"openstack": given}, clock)["openstack"]
-    assert await opened.call("ask", type) is OpenStack_2_NodeDriver
-    opened = open_accounts({"digitalocean": {"key": "k", "hots": "h"}}, clock)["digitalocean"]
+async def test_unknown_providers_and_credentials_are_told(cloud: Cloud) -> None:
     with pytest.raises(RejectedError, match="does not accept the fields"):
-        await opened.nodes()
+        await open_accounts({"digitalocean": {"token": "k"}}, cloud.clock)["digitalocean"].machines()
     with pytest.raises(NotFoundError, match="unknown provider nimbus; supported providers: azure_arm, digitalocean"):
-        open_accounts({"nimbus": {"key": "k"}}, clock)
+        open_accounts({"nimbus": {"key": "k"}}, HandClock())
 
 
-async def test_an_unlisted_machine_is_not_doubled_after_an_outage(
-    plugin: CloudInstances, cloud: Cloud, clock: HandClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    async def outage(seconds: float) -> None:
-        cloud.away = True
-
-    cloud.unseen = 10_000
-    monkeypatch.setattr(clock, "sleep", outage)
-    with pytest.raises(UnavailableError):
-        await plugin.provision(spec("one"))
-    cloud.away = False
-    clock.now_s += 2 * LAG_S
-    [made] = await ids(plugin)
-    await plugin.destroy(made)
-    assert cloud.nodes == []
-
-
-@pytest.mark.parametrize("words", ["Rate Limit Exceeded", "userRateLimitExceeded", "RATE_LIMIT_EXCEEDED"])
-async def test_googles_403_is_waited_out(cloud: Cloud, clock: HandClock, words: str) -> None:
-    def throttled(driver: object) -> None:
-        raise GoogleBaseError({"message": words}, 403, None)
-
-    with pytest.raises(UnavailableError):
-        await cloud.account(clock).call("list the machines", throttled)
-    assert len(clock.slept) == TRIES_MAX - 1
+def test_opening_an_account_does_not_import_libcloud() -> None:
+    script = (
+        "import sys; from skep.plugins.cloud import account, instances;"
+        "instances.CloudInstances(account.open_accounts({'ec2': {}}, None), None); print('libcloud' in sys.modules)"
+    )
+    assert subprocess.check_output([sys.executable, "-c", script], timeout=120) == b"False\n"

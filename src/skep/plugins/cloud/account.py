@@ -1,25 +1,36 @@
-"""A cloud account: runs libcloud calls in a small thread pool and translates their errors.
+"""A cloud account: runs libcloud calls in a small thread pool, waits out rate limits and translates errors.
 
-libcloud is imported only when an account is opened, because it is optional and takes 0.1 s to load.
+libcloud is imported by an account's first call, because it is optional and slow to load.
 """
 
 import asyncio
 import json
 import re
 import stat
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from functools import cached_property, partial
+from importlib import import_module
+from importlib.util import find_spec
 from pathlib import Path
-from types import ModuleType
 from typing import Any, TypeVar
 
 from skep.logs import log
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
-from skep.plugins.cloud.tags import DIALECTS, Dialect, Driver, Node
+from skep.plugins.cloud.provider import Driver, Provider, Resource
 from skep.ports import Clock
 from skep.specs.redaction import redacted
 
 T = TypeVar("T")
+
+PROVIDERS = {
+    "azure_arm": "Azure",
+    "digitalocean": "DigitalOcean",
+    "ec2": "Amazon",
+    "gce": "Google",
+    "openstack": "OpenStack",
+}
+"""Classes by libcloud's name of the provider. Each is in the module of its own name, in lower case."""
 
 CALLS_MAX = 8
 """Concurrent calls per account. More would only trigger the account's rate limit."""
@@ -29,18 +40,15 @@ TRIES_MAX = 5
 PAUSE_S = 2.0
 PAUSE_MAX_S = 60.0
 """Back-off after a rate limit. It doubles with each retry, unless the cloud names a delay."""
-CHOICES_S = 3600.0
-"""Cache lifetime for sizes and locations, which rarely change."""
-CHOICES_SHOWN_MAX = 20
 TEXT_CHARS_MAX = 1000
 
 _PREFIX = "SKEP_CLOUD_"
-_DEFAULTS: Mapping[str, Mapping[str, str]] = {"openstack": {"api_version": "2.2"}}
-"""libcloud defaults to OpenStack's API of 2011."""
 
 _SECRET = re.compile("key|secret|password|token")
 SECRET_CHARS_MIN = 6
 """Shorter values are not redacted, because they would match parts of ordinary words."""
+_QUERY = re.compile(r"\?\w+=\S+")
+"""A connection error quotes the URL, and Amazon's holds the user data."""
 _THROTTLED = re.compile("RequestLimitExceeded|Throttling|TooManyRequests|rate[ _]?limit", re.IGNORECASE)
 _TRY_LATER = frozenset({408, 500, 502, 503, 504})
 
@@ -52,14 +60,14 @@ def credentials(environ: Mapping[str, str], file: Path | None) -> dict[str, dict
     """
     found = _of_file(file) if file else {}
     for name, value in environ.items():
-        for provider in DIALECTS:
+        for provider in PROVIDERS:
             prefix = f"{_PREFIX}{provider.upper()}_"
             if name.startswith(prefix):
                 found.setdefault(provider, {})[name.removeprefix(prefix).lower()] = value
     if not found:
         raise NotFoundError(
             f"found no cloud credentials: set {_PREFIX}PROVIDER_KEY and {_PREFIX}PROVIDER_SECRET (PROVIDER is one of "
-            f"{', '.join(sorted(DIALECTS)).upper()}), or pass a file with --credentials"
+            f"{', '.join(sorted(PROVIDERS)).upper()}), or pass a file with --credentials"
         )
     return found
 
@@ -78,133 +86,119 @@ def _of_file(file: Path) -> dict[str, dict[str, str]]:
 
 def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict[str, Account]":
     """Open an account per provider. Raise NotFoundError if libcloud is missing or a provider is unsupported."""
-    libcloud = _libcloud()
-    accounts = {}
-    for provider, arguments in given.items():
-        if provider not in DIALECTS:
-            raise NotFoundError(f"unknown provider {provider}; supported providers: {', '.join(sorted(DIALECTS))}")
-        make = _maker(libcloud, provider, arguments)
-        accounts[provider] = Account(provider, make, DIALECTS[provider], clock, _secrets(arguments))
-    return accounts
-
-
-def _secrets(arguments: Mapping[str, str]) -> set[str]:
-    """Return the argument values to redact from errors."""
-    return {text for name, text in arguments.items() if len(text) >= SECRET_CHARS_MIN and _SECRET.search(name)}
-
-
-def _libcloud() -> ModuleType:
-    try:
-        import libcloud.compute.providers  # noqa: PLC0415 (an extra)
-    except ImportError as error:
-        raise NotFoundError("apache-libcloud is not installed: pip install 'skep[clouds]'") from error
-    return libcloud.compute.providers
-
-
-def _maker(libcloud: ModuleType, provider: str, arguments: Mapping[str, str]) -> Callable[[], Driver]:
-    def make() -> Driver:
-        driver: Driver = libcloud.get_driver(provider)(**{**_DEFAULTS.get(provider, {}), **arguments})
-        return driver
-
-    return make
+    if find_spec("libcloud") is None:
+        raise NotFoundError("apache-libcloud is not installed: pip install 'skep[clouds]'")
+    for name in given:
+        if name not in PROVIDERS:
+            raise NotFoundError(f"unknown provider {name}; supported providers: {', '.join(sorted(PROVIDERS))}")
+    return {name: Account(name, arguments, clock) for name, arguments in given.items()}
 
 
 class Account:
     """A pool of libcloud drivers. Each serves one thread at a time, because drivers hold request state."""
 
     def __init__(
-        self,
-        provider: str,
-        make: Callable[[], Driver],
-        dialect: Dialect,
-        clock: Clock,
-        secrets: Collection[str] = (),
-        timeout_s: float = CALL_TIMEOUT_S,
+        self, name: str, arguments: Mapping[str, str], clock: Clock, timeout_s: float = CALL_TIMEOUT_S
     ) -> None:
-        """`make` opens a driver. `secrets` are redacted from errors. `timeout_s` includes time in the queue."""
-        self._timeout_s = timeout_s
-        self.provider, self.dialect = provider, dialect
-        self._make, self._clock, self._secrets = make, clock, secrets
-        self._threads = ThreadPoolExecutor(CALLS_MAX, thread_name_prefix=provider)
+        """`arguments` are the driver's. `timeout_s` includes time in the queue."""
+        self.name, self._arguments, self._clock, self._timeout_s = name, arguments, clock, timeout_s
+        self._secrets = {
+            text for field, text in arguments.items() if len(text) >= SECRET_CHARS_MIN and _SECRET.search(field)
+        }
+        self._threads = ThreadPoolExecutor(CALLS_MAX, thread_name_prefix=name)
         self._idle: list[Driver] = []
         self._listing = asyncio.Lock()
-        self._next: asyncio.Task[Sequence[Node]] | None = None
-        self._choices: dict[str, tuple[float, Sequence[Any]]] = {}
+        self._next: asyncio.Task[Sequence[Resource]] | None = None
 
-    async def nodes(self) -> Sequence[Node]:
-        """Return all nodes from a listing that starts after this call. Concurrent callers share it."""
+    @cached_property
+    def provider(self) -> Provider:
+        """The code for this account's cloud."""
+        name = PROVIDERS[self.name]
+        provider: Provider = getattr(import_module(f"{__package__}.{name.lower()}"), name)(self._arguments)
+        return provider
+
+    async def machines(self) -> Sequence[Resource]:
+        """Return the machines of a listing that starts after this call. Concurrent callers share it."""
         if self._next is None:
-            self._next = asyncio.create_task(self._list(), name=f"list {self.provider}")
+            self._next = asyncio.create_task(self._list(), name=f"list {self.name}")
         return await asyncio.shield(self._next)
 
-    async def _list(self) -> Sequence[Node]:
+    async def _list(self) -> Sequence[Resource]:
         async with self._listing:
             self._next = None
-            return await self.call(
-                "list the machines", lambda driver: list(driver.list_nodes(**self.dialect.everywhere))
-            )
+            return await self.call("list the machines", self.provider.machines)
 
-    async def choice(self, kind: str, wanted: str, listed: Callable[[Driver], Sequence[Any]]) -> Any:
-        """Find a size or location by ID or name. RejectedError lists valid choices."""
-        until_s, choices = self._choices.get(kind, (0.0, ()))
-        if self._clock.monotonic_s() >= until_s:
-            choices = await self.call(f"list the {kind}s", lambda driver: list(listed(driver)))
-            self._choices[kind] = self._clock.monotonic_s() + CHOICES_S, choices
-        for choice in choices:
-            if wanted in (str(choice.id), choice.name):
-                return choice
-        known = ", ".join(sorted(str(choice.id) for choice in choices)[:CHOICES_SHOWN_MAX])
-        more = f" and {len(choices) - CHOICES_SHOWN_MAX} more" if len(choices) > CHOICES_SHOWN_MAX else ""
-        raise RejectedError(f"{self.provider} has no {kind} {wanted}; it has {known}{more}")
+    async def detached(self) -> Sequence[Resource]:
+        """Return the plugin's disks and interfaces that belong to no machine."""
+        return [part for part in await self.call("list detached resources", self.provider.detached) if part.name]
+
+    async def remove(self, resource: Resource) -> None:
+        """Delete a resource. Succeeds if it is missing."""
+
+        def remove(driver: Driver) -> None:
+            try:
+                self.provider.remove(driver, resource)
+            except Exception as error:
+                if _code(error) != 404:
+                    raise
+
+        await self.call(f"destroy {resource.kind} {resource.id}", remove)
 
     async def call(self, what: str, act: Callable[[Driver], T], init: str = "") -> T:
-        """Run `act`, retrying on rate limits. `what` names the operation in errors."""
-        pause_s = PAUSE_S
-        for left in reversed(range(TRIES_MAX)):
-            try:
-                return await self._in_thread(act)
-            except SkepError:
-                raise
-            except TimeoutError as error:
-                text = f"could not {what} on {self.provider}: no response within {self._timeout_s:g} s"
-                raise UnavailableError(text) from error
-            except Exception as error:  # libcloud's drivers raise arbitrary exceptions
-                if not (left and _is_throttled(error)):
-                    raise self._translate_error(what, error, init) from None  # the original error may contain secrets
-                wait_s = min(getattr(error, "retry_after", 0) or pause_s, PAUSE_MAX_S)
-            log.info("rate-limited by the cloud; retrying", provider=self.provider, wait_s=wait_s)
-            await self._clock.sleep(wait_s)
-            pause_s *= 2
-        raise AssertionError("the last try returns or raises")
+        """Run `act` in a thread. `what` names the operation in errors, from which `init` is redacted."""
+        loop = asyncio.get_running_loop()
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                return await loop.run_in_executor(self._threads, self._with_driver, act, loop)
+        except SkepError:
+            raise
+        except TimeoutError as error:
+            text = f"could not {what} on {self.name}: no response within {self._timeout_s:g} s"
+            raise UnavailableError(text) from error
+        except Exception as error:  # libcloud's drivers raise arbitrary exceptions
+            raise self._translate_error(what, error, init) from None  # the original error may contain secrets
 
-    async def _in_thread(self, act: Callable[[Driver], T]) -> T:
-        async with asyncio.timeout(self._timeout_s):
-            return await asyncio.get_running_loop().run_in_executor(self._threads, self._with_driver, act)
-
-    def _with_driver(self, act: Callable[[Driver], T]) -> T:
+    def _with_driver(self, act: Callable[[Driver], T], loop: asyncio.AbstractEventLoop) -> T:
+        """A driver is dropped after an error, because it may hold a page token or a revoked login."""
         try:
             driver = self._idle.pop()
         except IndexError:
             driver = self._open_driver()
-        try:
-            return act(driver)
-        finally:
-            self._idle.append(driver)
+            driver.connection.request = partial(self._patiently, loop, driver.connection.request)
+        result = act(driver)
+        self._idle.append(driver)
+        return result
 
     def _open_driver(self) -> Driver:
         """Open a driver. Raise RejectedError, with secrets redacted, if it does not accept the arguments."""
         try:
-            return self._make()
+            return self.provider.open()
         except TypeError as error:
-            text = f"libcloud's driver for {self.provider} does not accept the fields of these credentials: {error}"
+            text = f"libcloud's driver for {self.name} does not accept the fields of these credentials: {error}"
             raise RejectedError(redacted(text, (), self._secrets)) from None
 
+    def _patiently(
+        self, loop: asyncio.AbstractEventLoop, send: Callable[..., T], *arguments: Any, **keywords: Any
+    ) -> T:
+        """Repeat a throttled request. Repeating the driver's whole call could create a second machine."""
+        for attempt in range(TRIES_MAX - 1):
+            try:
+                return send(*arguments, **keywords)
+            except Exception as error:
+                if not _is_throttled(error):
+                    raise
+                wait_s = min(getattr(error, "retry_after", 0) or PAUSE_S * 2**attempt, PAUSE_MAX_S)
+            log.info("rate-limited by the cloud; retrying", provider=self.name, wait_s=wait_s)
+            asyncio.run_coroutine_threadsafe(self._clock.sleep(wait_s), loop).result(2 * PAUSE_MAX_S)
+        return send(*arguments, **keywords)
+
     def _translate_error(self, what: str, error: Exception, init: str) -> SkepError:
-        words = str(getattr(error, "value", None) or getattr(error, "message", None) or error) or type(error).__name__
-        text = redacted(words, [init], self._secrets)[-TEXT_CHARS_MAX:]
-        told = f"could not {what} on {self.provider}: {text}"
-        code = _code(error)
-        away = isinstance(error, OSError) or code in _TRY_LATER or _is_throttled(error)
+        words = getattr(error, "value", None) or getattr(error, "message", None) or error
+        words = words.get("message", words) if isinstance(words, dict) else words
+        text = redacted(_QUERY.sub("", str(words)) or type(error).__name__, [init], self._secrets)[-TEXT_CHARS_MAX:]
+        told = f"could not {what} on {self.name}: {text}"
+        is_garbled = type(error).__name__ == "MalformedResponseError"  # such as a gateway's error page
+        away = isinstance(error, OSError) or is_garbled or _code(error) in _TRY_LATER or _is_throttled(error)
         return UnavailableError(told) if away else RejectedError(told)
 
     def close(self) -> None:

@@ -4,39 +4,46 @@ Machines are identified by their tags alone, so there is no local state to lose.
 """
 
 import asyncio
+import base64
 import hashlib
 import math
 import uuid
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
-from typing import Annotated, Any
+from contextlib import suppress
+from dataclasses import replace
+from typing import Annotated, Any, NoReturn
 from weakref import WeakValueDictionary
 
 import msgspec
 from msgspec import Meta
 
-from skep.model.errors import Fault, InvalidError, RejectedError, UnavailableError
+from skep.model.dataclass import dataclass
+from skep.model.errors import Fault, InvalidError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
 from skep.plugins.cloud.account import Account
-from skep.plugins.cloud.tags import Driver, Node, Request, merged
+from skep.plugins.cloud.provider import MACHINE, MACHINE_TAG, Order, Resource
 from skep.plugins.registry import REQUEST_TAG
 from skep.ports import Clock
 from skep.specs.schema import Properties
 from skep.specs.validation import RawProperties, read
 
-LOGICAL_ID_TAG, MACHINE_TAG = "LogicalID", "skep.machine"
-"""MACHINE_TAG holds the name of each machine that this plugin created. Other machines are never touched."""
+LOGICAL_ID_TAG = "LogicalID"
+DETACHED_TAG, KIND_TAG = "skep.detached", "skep.kind"
+"""A listing for `skep.detached=true` returns the disks and interfaces without a machine, each with its kind."""
 
 LAG_S = 600.0
 """How long a listing may lag behind a create or destroy. Clouds are eventually consistent."""
-POLLS, POLL_S = 4, 5.0
-"""Number and interval of checks for a machine whose create call got no response."""
+POLL_S = 5.0
+UNANSWERED_S = 20.0
+"""How long to look for a machine whose create call got no response."""
 LISTED_WITHIN_S = 120.0
-"""Deadline for a location's first machine to be listed. This normally takes seconds."""
+"""Deadline for a new machine to be listed, which normally takes seconds. Its start is awaited for as long."""
 UNLISTED_S = 3600.0
 """How long a location is blocked after its first machine was never listed."""
+RESERVED_S = 240.0
+"""How long to retry the removal of a resource that the cloud still reserves for a failed machine."""
 
 _Text = Annotated[str, Meta(min_length=1)]
 
@@ -53,21 +60,16 @@ class CloudProperties(Properties):
     options: RawProperties = "{}"
 
 
-@dataclass(frozen=True, slots=True)
-class _Wanted:
-    properties: CloudProperties
-    options: Mapping[str, Any]
-
-
-@dataclass(frozen=True, slots=True)
-class _Machine:
-    """`tags` are the spec's tags. `name` is the value of MACHINE_TAG."""
-
-    id: str
-    name: str
-    node: Node
-    tags: Mapping[str, str]
-    logical_id: str | None
+_OPTION_TYPES: Mapping[str, Any] = {
+    "ex_blockdevicemappings": list[dict[str, Any]],
+    "ex_create_attr": dict[str, Any],
+    "ex_customdata": str,
+    "ex_labels": dict[str, str],
+    "ex_user_data": str,
+    "ex_userdata": str,
+    "networks": list[str],
+}
+"""Options that providers extend."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,11 +77,7 @@ class _RecentChange:
     """A recent create or destroy that listings may not show yet. `machine` is None after a destroy."""
 
     until_s: float
-    machine: _Machine | None
-
-
-_Location = tuple[str, str]
-"""Provider and location."""
+    machine: Resource | None
 
 
 class CloudInstances:
@@ -87,251 +85,237 @@ class CloudInstances:
 
     def __init__(self, accounts: Mapping[str, Account], clock: Clock, *, lenient: bool = False) -> None:
         """`lenient` ignores unknown properties, as InfraKit does."""
-        self._accounts, self._clock, self._lenient = accounts, clock, lenient
-        self._recent: dict[str, _RecentChange] = {}
-        self._name_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
-        """Locks that serialise create calls for the same machine name."""
-        self._listable: set[_Location] = set()
-        """Locations whose machines have appeared in a listing."""
-        self._unlisted: dict[_Location, tuple[float, str]] = {}
-        """Blocked locations, with expiry time and reason."""
-        self._location_locks: dict[_Location, asyncio.Lock] = {}
+        self._clouds = {name: _Cloud(account, clock) for name, account in accounts.items()}
+        self._lenient = lenient
 
     async def validate(self, properties: RawJson) -> None:
-        self._wanted(properties)
+        self._ordered(InstanceSpec(properties), is_new=True)
 
     async def provision(self, spec: InstanceSpec) -> str:
-        """Return once the cloud accepts the machine. A repeated request finds it by its tags, from any process."""
-        wanted = self._wanted(spec.properties)
-        account = self._accounts[wanted.properties.provider]
-        name = _name(wanted.properties.name_prefix, spec.tags.get(REQUEST_TAG, ""))
-        lock = self._name_locks.get(name) or self._name_locks.setdefault(name, asyncio.Lock())
-        async with lock:
-            return await self._find(account, name) or await self._create_verified(account, wanted, name, spec)
-
-    async def _find(self, account: Account, name: str) -> str:
-        """Return the lowest ID with this name, or "". The group removes any duplicate."""
-        return min((machine.id for machine in await self._machines(account) if machine.name == name), default="")
-
-    async def _create_verified(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
-        """Create a machine. In a new location, others wait until the first appears in a listing.
-
-        A machine that is never listed would be recreated forever and never destroyed.
-        """
-        place = account.provider, wanted.properties.location
-        async with self._location_locks.setdefault(place, asyncio.Lock()):
-            if place not in self._listable:
-                until_s, reason = self._unlisted.get(place, (0.0, ""))
-                if self._clock.monotonic_s() < until_s:
-                    raise RejectedError(reason)
-                instance = await self._create(account, wanted, name, spec)
-                await self._check_listed(account, instance, place)
-                self._listable.add(place)
-                return instance
-        return await self._create(account, wanted, name, spec)
-
-    async def _check_listed(self, account: Account, instance: str, place: _Location) -> None:
-        """Destroy the machine and raise RejectedError if it never appears in a listing.
-
-        If listing or destroying fails, the machine stays cached, so that it is not created twice.
-        """
-        change = self._recent.get(instance)
-        if change is None or change.machine is None:  # a listing has shown it
-            return
-        self._recent[instance] = replace(change, until_s=math.inf)
-        deadline_s = self._clock.monotonic_s() + LISTED_WITHIN_S
-        while True:
-            nodes = await account.nodes()
-            if any(_id(account, node) == instance and MACHINE_TAG in account.dialect.tags(node) for node in nodes):
-                self._shorten(instance)
-                return
-            if self._clock.monotonic_s() >= deadline_s:
-                break
-            await self._clock.sleep(POLL_S)
-        made = change.machine.node
-        await account.call(f"destroy machine {instance}", lambda driver: driver.destroy_node(made))
-        self._recent.pop(instance, None)
-        reason = (
-            f"machine {instance} was created and then destroyed: {account.provider} does not list it with its tags. "
-            f"Check that the credentials cover {place[1] or 'its location'}. No machine is "
-            "created there for an hour, or until the plugin is restarted"
-        )
-        self._unlisted[place] = self._clock.monotonic_s() + UNLISTED_S, reason
-        raise RejectedError(reason)
-
-    def _shorten(self, instance: str) -> None:
-        """A listing has shown the machine: after the usual lag, listings decide whether it exists."""
-        if (change := self._recent.get(instance)) is not None:
-            self._recent[instance] = replace(change, until_s=min(change.until_s, self._clock.monotonic_s() + LAG_S))
-
-    async def _create(self, account: Account, wanted: _Wanted, name: str, spec: InstanceSpec) -> str:
-        properties = wanted.properties
-        tags = {**spec.tags, MACHINE_TAG: name}
-        if spec.logical_id is not None:
-            tags[LOGICAL_ID_TAG] = spec.logical_id
-        request = Request(tags, spec.init, hashlib.sha256(name.encode()).hexdigest())
-        options = merged(wanted.options, account.dialect.options(request), account.dialect.objects)
-        size, place = await _looked_up(account, properties)
-        arguments = options | _authorized(properties.authorized_key) | ({"location": place} if place else {})
-
-        def create(driver: Driver) -> Node:
-            return driver.create_node(name, size=size, image=_image(account, driver, properties.image), **arguments)
-
-        try:
-            node = await account.call(f"create machine {name}", create, spec.init)
-        except UnavailableError:
-            if found := await self._appeared(account, name):
-                return found
-            raise
-        machine = _Machine(_id(account, node), name, node, dict(spec.tags), spec.logical_id)
-        self._recent[machine.id] = _RecentChange(self._clock.monotonic_s() + LAG_S, machine)
-        return machine.id
-
-    async def _appeared(self, account: Account, name: str) -> str:
-        """Poll for a machine whose create call got no response. Return its ID, or ""."""
-        for _ in range(POLLS):
-            await self._clock.sleep(POLL_S)
-            if found := await self._find(account, name):
-                return found
-        return ""
+        """Return once the cloud lists and has started the machine. A repeated request finds it by its tags."""
+        cloud, order = self._ordered(spec, is_new=False)
+        return cloud.id_of(await cloud.provision(order))
 
     async def destroy(self, instance: str) -> None:
-        """Ignore machines without this plugin's tag."""
-        account = self._accounts.get(instance.partition(":")[0])
-        if account is None:
-            return
-        found = next((machine for machine in await self._machines(account) if machine.id == instance), None)
-        if found is not None:
-            node = found.node
-            await account.call(f"destroy machine {instance}", lambda driver: driver.destroy_node(node))
-            self._recent[instance] = _RecentChange(self._clock.monotonic_s() + LAG_S, None)
+        """Ignore resources without this plugin's tag."""
+        if (cloud := self._clouds.get(instance.partition(":")[0])) is not None:
+            await cloud.destroy(instance)
 
     async def describe(self, tags: Mapping[str, str]) -> Sequence[InstanceDescription]:
         """List all accounts. Fail if any is unreachable, because a partial list would cause duplicates."""
-        listings = await asyncio.gather(*(self._machines(account) for account in self._accounts.values()))
-        found = [machine for listing in listings for machine in listing]
-        return [_description(machine) for machine in found if tags.items() <= machine.tags.items()]
+        clouds = self._clouds.values()
+        listings = await asyncio.gather(*(c.detached() if DETACHED_TAG in tags else c.machines() for c in clouds))
+        found = [_description(c.id_of(r), r) for c, listing in zip(clouds, listings, strict=True) for r in listing]
+        return [one for one in found if tags.items() <= one.tags.items()]
 
-    async def _machines(self, account: Account) -> list[_Machine]:
-        """Return the listing, corrected by recent changes. Machines that the cloud terminated count as destroyed."""
-        nodes = await account.nodes()
-        listed = {m.id: m for node in nodes if (m := _machine(account, node)) is not None}
-        ended = {_id(account, node) for node in nodes if _is_ending(node)}
-        for id in listed.keys() | ended:
-            self._shorten(id)
-        now_s = self._clock.monotonic_s()
-        self._recent = {
-            id: replace(change, machine=None) if id in ended else change
-            for id, change in self._recent.items()
-            if change.until_s > now_s
-        }
-        for id, change in self._recent.items():
-            if change.machine is None:
-                listed.pop(id, None)
-            elif id.startswith(f"{account.provider}:"):
-                listed.setdefault(id, change.machine)
-        return list(listed.values())
-
-    def _wanted(self, properties: RawJson) -> _Wanted:
+    def _ordered(self, spec: InstanceSpec, *, is_new: bool) -> "tuple[_Cloud, Order]":
         """InvalidError lists every fault."""
-        parsed = read(properties, CloudProperties, lenient=self._lenient)
-        faults = []
-        if parsed.provider not in self._accounts:
-            known = ", ".join(sorted(self._accounts)) or "none"
-            faults.append(Fault(f"no credentials for {parsed.provider}; configured providers: {known}", "Provider"))
-        options, fault = _options(parsed.options)
-        if faults := [*faults, *fault]:
+        given = read(spec.properties, CloudProperties, lenient=self._lenient)
+        options, faults = _options(given.options)
+        if given.authorized_key and not _is_public_key(given.authorized_key):
+            faults.append(Fault("must be an SSH public key, such as ssh-ed25519 AAAA…", "AuthorizedKey"))
+        if (cloud := self._clouds.get(given.provider)) is None:
+            known = ", ".join(sorted(self._clouds)) or "none"
+            text = f"no credentials for {given.provider}; configured providers: {known}"
+            raise InvalidError([Fault(text, "Provider"), *faults])
+        name = _name(given.name_prefix, spec.tags.get(REQUEST_TAG, ""))
+        tags = {**spec.tags, MACHINE_TAG: name} | ({} if spec.logical_id is None else {LOGICAL_ID_TAG: spec.logical_id})
+        order = Order(
+            given.size, given.image, given.location, given.authorized_key.strip(), options, name, tags, spec.init
+        )
+        provider = cloud.account.provider
+        if faults := [*faults, *provider.faults(order), *(provider.doubts(order) if is_new else ())]:
             raise InvalidError(faults)
-        return _Wanted(parsed, options)
+        return cloud, order
 
 
-def _options(text: str) -> tuple[Mapping[str, Any], Sequence[Fault]]:
+class _Cloud:
+    """The machines of one account. IDs are compared in lower case, because Azure varies their spelling."""
+
+    def __init__(self, account: Account, clock: Clock) -> None:
+        self.account, self._clock = account, clock
+        self._recent: dict[str, _RecentChange] = {}
+        self._name_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        """Locks that serialise create calls for the same machine name."""
+        self._listable: set[str] = set()
+        """Locations whose machines have appeared in a listing."""
+        self._unlisted: dict[str, tuple[float, str]] = {}
+        """Blocked locations, with expiry time and reason."""
+        self._location_locks: dict[str, asyncio.Lock] = {}
+
+    def id_of(self, resource: Resource) -> str:
+        return f"{self.account.name}:{'' if resource.kind == MACHINE else 'detached:'}{resource.id}"
+
+    # --- Listing
+
+    async def machines(self) -> list[Resource]:
+        """Return the listing, corrected by recent changes."""
+        listed = await self._listed()
+        now_s = self._clock.monotonic_s()
+        self._recent = {key: change for key, change in self._recent.items() if change.until_s > now_s}
+        for key, change in self._recent.items():
+            if change.machine is None:
+                listed.pop(key, None)
+            else:
+                listed.setdefault(key, change.machine)
+        return [machine for machine in listed.values() if machine.life is not Life.GONE]
+
+    async def _listed(self) -> dict[str, Resource]:
+        """Return the plugin's machines as the cloud lists them. After the usual lag, listings alone decide on them."""
+        listed = {machine.id.lower(): machine for machine in await self.account.machines() if machine.name}
+        for key in listed.keys() & self._recent.keys():
+            change = self._recent[key]
+            machine = None if listed[key].life is Life.GONE else change.machine
+            self._recent[key] = _RecentChange(min(change.until_s, self._clock.monotonic_s() + LAG_S), machine)
+        return listed
+
+    async def detached(self) -> list[Resource]:
+        """Leave out the resources of machines that are being created."""
+        parts = await self.account.detached()
+        busy = {name for name, lock in self._name_locks.items() if lock.locked()}
+        return [part for part in parts if part.name not in busy]
+
+    async def _find(self, name: str, within_s: float = 0.0) -> Resource | None:
+        """Return the machine with this name and the lowest ID. The group removes any duplicate."""
+        deadline_s = self._clock.monotonic_s() + within_s
+        while True:
+            found = min((m for m in await self.machines() if m.name == name), key=lambda m: m.id, default=None)
+            if found is not None or not await self._paused(deadline_s):
+                return found
+
+    async def _paused(self, deadline_s: float) -> bool:
+        """Wait for the next poll, unless the deadline has passed. All polls fall together, and so share a listing."""
+        now_s = self._clock.monotonic_s()
+        if now_s < deadline_s:
+            await self._clock.sleep(POLL_S - now_s % POLL_S)
+        return now_s < deadline_s
+
+    # --- Creating
+
+    async def provision(self, order: Order) -> Resource:
+        lock = self._name_locks.get(order.name) or self._name_locks.setdefault(order.name, asyncio.Lock())
+        async with lock:
+            return await self._started(await self._find(order.name) or await self._create_listed(order))
+
+    async def _create_listed(self, order: Order) -> Resource:
+        """In a new location, other machines wait until the first appears in a listing."""
+        async with self._location_locks.setdefault(order.location, asyncio.Lock()):
+            if order.location not in self._listable:
+                until_s, reason = self._unlisted.get(order.location, (0.0, ""))
+                if self._clock.monotonic_s() < until_s:
+                    raise RejectedError(reason)
+                return await self._when_listed(await self._create(order), order.location)
+        return await self._when_listed(await self._create(order), order.location)
+
+    async def _create(self, order: Order) -> Resource:
+        """A driver's call has several requests, so it can fail after it has created the machine or a part of it."""
+        account = self.account
+        try:
+            made = await account.call(
+                f"create machine {order.name}", lambda driver: account.provider.create(driver, order), order.init
+            )
+        except UnavailableError as error:
+            return await self._find(order.name, UNANSWERED_S) or await self._fail(order.name, None, error)
+        except RejectedError as error:
+            await self._fail(order.name, await self._find(order.name), error)
+        return replace(made, tags=order.tags)
+
+    async def _when_listed(self, made: Resource, location: str) -> Resource:
+        """Destroy a machine that is never listed with its tags: it would be recreated forever and never destroyed.
+
+        If listing or destroying fails, the machine stays cached, so that it is not created twice.
+        """
+        is_first, now_s = location not in self._listable, self._clock.monotonic_s()
+        self._recent[made.id.lower()] = _RecentChange(math.inf if is_first else now_s + LAG_S, made)
+        while (listed := (await self._listed()).get(made.id.lower())) is None:
+            if await self._paused(now_s + LISTED_WITHIN_S):
+                continue
+            reason = f"machine {self.id_of(made)} was created, but {self.account.name} does not list it with its tags"
+            if is_first:
+                reason += (
+                    f". Check that the credentials cover {location or 'its location'}. No machine is created there "
+                    "for an hour, or until the plugin is restarted"
+                )
+                self._unlisted[location] = self._clock.monotonic_s() + UNLISTED_S, reason
+            await self._fail(made.name, made, RejectedError(reason))
+        self._listable.add(location)
+        return listed
+
+    async def _started(self, machine: Resource) -> Resource:
+        """Destroy a machine that the cloud accepted and then failed. InfraKit's protocol would report it as running."""
+        deadline_s = self._clock.monotonic_s() + LISTED_WITHIN_S
+        listed: Resource | None = machine
+        while (listed is None or listed.life is Life.PENDING) and await self._paused(deadline_s):
+            listed = (await self._listed()).get(machine.id.lower())
+        if listed is None or listed.life in (Life.DEAD, Life.GONE):
+            why = f": {listed.detail}" if listed and listed.detail else ""
+            error = RejectedError(f"{self.account.name} could not start machine {machine.name}{why}")
+            await self._fail(machine.name, listed or machine, error)
+        return listed
+
+    async def _fail(self, name: str, machine: Resource | None, error: SkepError) -> NoReturn:
+        """Remove everything that a failed creation made, and raise its error."""
+        try:
+            if machine is not None:
+                await self._remove(machine)
+            for part in await self.account.detached():
+                if part.name == name:
+                    await self._remove(part)
+        except SkepError as failure:
+            raise type(error)(
+                f"{error}. Check `skep plugin leftovers`, because the clean-up failed: {failure}"
+            ) from None
+        raise error
+
+    # --- Destroying
+
+    async def destroy(self, instance: str) -> None:
+        is_detached = instance.startswith(f"{self.account.name}:detached:")
+        for resource in await (self.detached() if is_detached else self.machines()):
+            if self.id_of(resource).lower() == instance.lower():
+                await self._remove(resource)
+
+    async def _remove(self, resource: Resource) -> None:
+        deadline_s = self._clock.monotonic_s() + RESERVED_S
+        while True:
+            try:
+                await self.account.remove(resource)
+                break
+            except NotReadyError as error:
+                if not await self._paused(deadline_s):
+                    raise RejectedError(f"could not destroy {resource.kind} {resource.id}: {error}") from None
+        if resource.kind == MACHINE:
+            self._recent[resource.id.lower()] = _RecentChange(self._clock.monotonic_s() + LAG_S, None)
+
+
+def _options(text: str) -> tuple[dict[str, Any], list[Fault]]:
+    """Return the options that have the right type, and faults for the others."""
     try:
         options = msgspec.json.decode(text, type=dict[str, Any])
     except msgspec.DecodeError:
         return {}, [Fault("must be an object", "Options")]
-    strange = sorted(name for name in options if not name.startswith("ex_") and name != "networks")
-    return options, [Fault("provider-specific options must begin with ex_", f"Options.{n}") for n in strange]
+    faults = []
+    for name in sorted(options.keys() & _OPTION_TYPES.keys()):
+        try:
+            msgspec.convert(options[name], _OPTION_TYPES[name])
+        except msgspec.ValidationError as error:
+            faults.append(Fault(f"has the wrong type: {error}", f"Options.{name}"))
+            del options[name]
+    return options, faults
 
 
-async def _looked_up(account: Account, properties: CloudProperties) -> tuple[Any, Any]:
-    """Size and location as the driver takes them; None for no location."""
-    if account.dialect.by_name:
-        return properties.size, properties.location or None
-    size = await account.choice("size", properties.size, lambda driver: driver.list_sizes())
-    if not properties.location:
-        return size, None
-    return size, await account.choice("location", properties.location, lambda driver: driver.list_locations())
+def _is_public_key(text: str) -> bool:
+    with suppress(ValueError):
+        kind, code, *_ = text.split()
+        return kind.encode() in base64.b64decode(code, validate=True)
+    return False
 
 
-def _image(account: Account, driver: Driver, image: str) -> Any:
-    """Refer to the image by ID, as listing images can take minutes. Azure needs the image's details."""
-    if account.dialect.by_name:
-        return image
-    if account.provider == "azure_arm":
-        return driver.get_image(image)  # type: ignore[attr-defined]
-    from libcloud.compute.base import NodeImage  # noqa: PLC0415 (an extra)
-
-    return NodeImage(id=image, name=image, driver=driver)  # type: ignore[arg-type]
-
-
-def _authorized(key: str) -> dict[str, Any]:
-    if not key:
-        return {}
-    from libcloud.compute.base import NodeAuthSSHKey  # noqa: PLC0415 (an extra)
-
-    return {"auth": NodeAuthSSHKey(key)}
-
-
-def _id(account: Account, node: Node) -> str:
-    return f"{account.provider}:{node.id}"
-
-
-_LEAVING = frozenset({"shutting-down", "deleting", "deleted"})
-"""Provider states of a deleted machine. Google's TERMINATED means only stopped, with the disk kept."""
-_LIVES = {
-    "running": Life.RUNNING,
-    "normal": Life.RUNNING,
-    "stopped": Life.STOPPED,
-    "stopping": Life.STOPPED,
-    "suspended": Life.STOPPED,
-    "paused": Life.STOPPED,
-    "error": Life.DEAD,
-    "unknown": Life.UNKNOWN,
-}
-"""libcloud's states. All others are transitional."""
-
-
-def _machine(account: Account, node: Node) -> _Machine | None:
-    """Return None for a foreign, terminating or terminated node."""
-    tags = dict(account.dialect.tags(node))
-    name = tags.pop(MACHINE_TAG, "")
-    if not name or _is_ending(node):
-        return None
-    logical_id = tags.pop(LOGICAL_ID_TAG, None)
-    if "Name" in tags and tags["Name"] == name:
-        del tags["Name"]  # Amazon stores the machine's name in this tag
-    return _Machine(_id(account, node), name, node, tags, logical_id)
-
-
-def _is_ending(node: Node) -> bool:
-    """Whether the node is terminating or terminated."""
-    return _state(node) == "terminated" or str(node.extra.get("status", "")).lower() in _LEAVING
-
-
-def _state(node: Node) -> str:
-    return str(getattr(node.state, "value", node.state)).lower()
-
-
-def _description(machine: _Machine) -> InstanceDescription:
-    created = machine.node.created_at
-    return InstanceDescription(
-        machine.id,
-        machine.logical_id,
-        machine.tags,
-        _LIVES.get(_state(machine.node), Life.PENDING),
-        created.timestamp() if created is not None else 0.0,
-    )
+def _description(id: str, resource: Resource) -> InstanceDescription:
+    tags = {name: value for name, value in resource.tags.items() if name not in (MACHINE_TAG, LOGICAL_ID_TAG)}
+    if resource.kind != MACHINE:
+        tags |= {DETACHED_TAG: "true", KIND_TAG: resource.kind}
+    return InstanceDescription(id, resource.tags.get(LOGICAL_ID_TAG), tags, resource.life, resource.created_s)
 
 
 def _name(prefix: str, request: str) -> str:

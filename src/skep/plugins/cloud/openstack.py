@@ -1,0 +1,90 @@
+"""OpenStack. An account covers one project in one region, and a location is one of its availability zones."""
+
+from collections.abc import Iterator
+from typing import Any, ClassVar
+
+from libcloud.compute.drivers.openstack import OpenStack_2_NodeDriver
+
+from skep.model.errors import Fault
+from skep.model.state import Life
+from skep.plugins.cloud.provider import Driver, Options, Order, Provider, Resource, named, seconds, unless_it_exists
+
+DEFAULT_REGION = "RegionOne"
+
+_LIVES = {
+    "building": Life.PENDING,
+    "stopped": Life.STOPPED,
+    "paused": Life.STOPPED,
+    "suspended": Life.STOPPED,
+    "shelved": Life.STOPPED,
+    "shelved_offloaded": Life.STOPPED,
+    "error": Life.DEAD,
+    "deleted": Life.GONE,
+    "soft-delete": Life.GONE,
+}
+"""By `vm_state`. A server in any other state runs."""
+
+
+class OpenStack(Provider):
+    """A server's volumes cannot be tagged when it is created, so they must be deleted with it."""
+
+    name = "openstack"
+    driver_class: ClassVar[Any] = OpenStack_2_NodeDriver
+
+    def open(self) -> Driver:
+        return self.driver_class(**{"api_version": "2.2", **self._arguments})
+
+    def faults(self, order: Order) -> Iterator[Fault]:
+        yield from super().faults(order)
+        if order.authorized_key and "ex_keyname" in order.options:
+            yield Fault("cannot be combined with Options.ex_keyname", "AuthorizedKey")
+
+    def doubts(self, order: Order) -> Iterator[Fault]:
+        if any(_is_new(disk) and not disk["delete_on_termination"] for disk in _disks(order)):
+            yield Fault(
+                "delete_on_termination must be true for a new volume, because skep could not find the volume again",
+                "Options.ex_blockdevicemappings",
+            )
+
+    def machines(self, driver: Driver) -> list[Resource]:
+        return [_machine(node) for node in driver.list_nodes()]
+
+    def create(self, driver: Driver, order: Order) -> Resource:
+        size = self._choice("size", order.size, lambda: _sizes(driver))
+        options = order.options | {
+            "ex_metadata": {**order.options.get("ex_metadata", {}), **order.tags},
+            "ex_userdata": order.user_data("ex_userdata"),
+            "ex_blockdevicemappings": _disks(order),
+        }
+        options |= {name: [named(one) for one in options.get(name, ())] for name in ("networks", "ex_security_groups")}
+        if order.location not in ("", self._arguments.get("ex_force_service_region", DEFAULT_REGION)):
+            options["ex_availability_zone"] = order.location
+        if order.authorized_key:
+            with unless_it_exists("already exists"):
+                driver.import_key_pair_from_string(order.key_name, order.authorized_key)
+            options["ex_keyname"] = order.key_name
+        return _machine(driver.create_node(order.name, size, named(order.image), **options))
+
+    def remove(self, driver: Driver, resource: Resource) -> None:
+        driver.destroy_node(resource.handle)
+
+
+def _sizes(driver: Driver) -> Any:
+    """The driver's own list stops after the first page."""
+    return driver._to_sizes(driver._paginated_request("/flavors/detail", "flavors", driver.connection))
+
+
+def _is_new(disk: Options) -> bool:
+    return disk.get("source_type") != "volume"
+
+
+def _disks(order: Order) -> list[Options]:
+    """OpenStack keeps volumes by default."""
+    return [{"delete_on_termination": _is_new(d), **d} for d in order.options.get("ex_blockdevicemappings", ())]
+
+
+def _machine(node: Any) -> Resource:
+    extra = node.extra
+    life = Life.GONE if extra["task_state"] == "deleting" else _LIVES.get(extra["vm_state"], Life.RUNNING)
+    detail = (extra["fault"] or {}).get("message", "")
+    return Resource(node.id, extra["metadata"], node, life, seconds(node.created_at), detail)
