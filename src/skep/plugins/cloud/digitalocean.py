@@ -34,12 +34,13 @@ class DigitalOcean(Provider):
             yield Fault("GPU droplets are not supported, because DigitalOcean's list of droplets omits them", "Size")
 
     def machines(self, driver: Driver) -> list[Resource]:
-        """Pages are numbered, so a deletion between two pages hides another droplet. The total then changes."""
+        """Pages are numbered, so a deletion between two pages hides another droplet. The total then falls."""
         for _ in range(LISTINGS_MAX):
             pages = list(_pages(driver))
-            if len({page["meta"]["total"] for page in pages}) == 1:
+            totals = [page["meta"]["total"] for page in pages]
+            if totals == sorted(totals):
                 return [_machine(driver._to_node(item)) for page in pages for item in page["droplets"]]
-        raise UnavailableError("could not list the machines on digitalocean: they changed during each attempt")
+        raise UnavailableError("could not list the machines on digitalocean: some were deleted during each attempt")
 
     def create(self, driver: Driver, order: Order) -> Resource:
         size = self._choice("size", order.size, driver.list_sizes)
