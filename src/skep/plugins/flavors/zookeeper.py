@@ -1,6 +1,7 @@
 """Flavor zookeeper: machines with fixed addresses that form an Apache ZooKeeper ensemble (infrakit-compat.md 4.3)."""
 
 import ipaddress
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
@@ -22,6 +23,10 @@ NO_ADDRESSES = Fault("IP addresses are required as LogicalIDs for a ZooKeeper en
 
 MEMBERS_MAX = 255
 """ZooKeeper's own limit: an ID is a number from 1 to 255."""
+
+_LABEL = r"[A-Za-z0-9]([A-Za-z0-9_-]{0,61}[A-Za-z0-9])?"
+_HOST_NAME = re.compile(rf"(?=.{{1,254}}$)({_LABEL}\.)*(?![0-9]+\.?$){_LABEL}\.?")
+"""The last label is not a number, so a mistyped IP address is no host name."""
 
 
 class ZookeeperProperties(Properties):
@@ -81,8 +86,8 @@ def _faults(allocation: Allocation) -> Iterator[Fault]:
     if len(allocation.logical_ids) > MEMBERS_MAX:
         yield Fault(f"an ensemble has at most {MEMBERS_MAX} members")
     for logical_id in dict.fromkeys(allocation.logical_ids):
-        if not _is_address(logical_id):
-            yield Fault(f"LogicalID {logical_id} is not an IP address")
+        if not _is_address(logical_id) and not _HOST_NAME.fullmatch(logical_id):
+            yield Fault(f"LogicalID {logical_id} is not an IP address or a host name")
         if allocation.logical_ids.count(logical_id) > 1:
             yield Fault(f"LogicalID {logical_id} specified more than once")
 
