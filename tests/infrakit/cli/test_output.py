@@ -208,3 +208,10 @@ def test_flavor_drain_says_who(flavor: PluginDouble, tmp_path: Path) -> None:
     flavor.answers["Flavor.Drain"] = '{"OK":true}'
     line = ("flavor", "drain", str(tmp_path / "f.json"), "--name", "flavor-vanilla", "--id", "i-1")
     assert printed(*line) == "drained i-1\n"
+
+
+def test_a_plugins_text_cannot_add_rows_or_command_a_terminal(instance: PluginDouble) -> None:
+    machine = {"ID": "i\n", "LogicalID": "\x9b\u202e", "Tags": {"a\t": "\x1b]0;ü\x07"}}
+    instance.answers["Instance.DescribeInstances"] = json.dumps({"Descriptions": [machine]})
+    columns = printed("instance", "--name", "instance-file", "describe", "-q").split("\t")
+    assert [column.strip() for column in columns] == [r"i\n", r"\u009b\u202e", r"a\t=\x1b]0;ü\a"]

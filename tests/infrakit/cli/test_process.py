@@ -125,8 +125,8 @@ def test_a_terminal_gets_the_short_line(folder: Path, environ: dict[str, str], s
 
 def test_a_terminal_gets_no_control_characters(group: PluginDouble) -> None:
     group.answers["Group.InspectGroups"] = '{"Groups":[{"ID":"a\\u001b[31mb"}]}'
-    assert _on_a_terminal("group", "ls", "-q", environ={}) == (0, "a [31mb\r\n")
-    assert process("group", "ls", "-q").out == "a\x1b[31mb\n"
+    assert _on_a_terminal("group", "ls", "-q", environ={}) == (0, "a\\x1b[31mb\r\n")
+    assert process("group", "ls", "-q").out == "a\\x1b[31mb\n"
 
 
 def _on_a_terminal(*arguments: str, environ: dict[str, str]) -> tuple[int, str]:

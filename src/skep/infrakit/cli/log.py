@@ -30,6 +30,8 @@ ESCAPES = {
     "\t": "\\t",
     "\v": "\\v",
 }
+LAYOUT = frozenset("\u2028\u2029\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069")
+"""Line separators, and characters that change the direction of text."""
 
 
 class Log:
@@ -82,6 +84,13 @@ def quoted(text: str) -> str:
     if BARE.issuperset(text):
         return text
     return f'"{"".join(map(_character, text))}"'
+
+
+def escaped(text: str) -> str:
+    """A plugin's text with its control characters escaped, so that it cannot add rows or command a terminal."""
+    if text.isprintable():
+        return text
+    return "".join(_character(one) if one < " " or "\x7f" <= one <= "\x9f" or one in LAYOUT else one for one in text)
 
 
 def _character(one: str) -> str:

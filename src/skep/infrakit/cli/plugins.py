@@ -8,7 +8,7 @@ from __future__ import annotations
 from skep.infrakit.cli.client import field, list_plugins, text
 from skep.infrakit.cli.documents import group_spec, instance_spec, read_document
 from skep.infrakit.cli.json_text import NULL, compact, elements, indented, members, read, string, strings
-from skep.infrakit.cli.log import Failure, say
+from skep.infrakit.cli.log import Failure, escaped, say
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ def _row(description: Any) -> str:
 
 
 def _columns(id: str, logical: str, tags: str) -> str:
-    return f"{id:<30}\t{logical:<30}\t{tags}"
+    return f"{escaped(id):<30}\t{escaped(logical):<30}\t{escaped(tags)}"
 
 
 def list_of(raw: str) -> list[str]:
@@ -56,7 +56,7 @@ def group_commit(call: Call) -> None:
     pretend = call.flags["pretend"]
     group, spec = group_spec(read_document(call.arguments[0]))
     result = plugin.call("CommitGroup", ("Spec", spec), ("Pretend", "true" if pretend else "false"))
-    details = text(read(result.get("details", NULL)))
+    details = escaped(text(read(result.get("details", NULL))))
     say(f"Committing {group} would involve: {details}" if pretend else f"Committed {group}: {details}")
 
 
@@ -101,7 +101,7 @@ def group_ls(call: Call) -> None:
     if call.flags["json"]:
         say(indented(f"[{','.join(map(string, groups))}]", "", "  "))
         return
-    say(*([] if call.flags["quiet"] else ["ID"]), *groups)
+    say(*([] if call.flags["quiet"] else ["ID"]), *map(escaped, groups))
 
 
 def _call_for_group(call: Call, method: str) -> dict[str, str]:
@@ -182,7 +182,7 @@ def instance_provision(call: Call) -> None:
     result = plugin.call("Provision", ("Spec", instance_spec(read_document(call.arguments[0]))))
     id = read(result.get("id", NULL))
     if id is not None:
-        say(text(id))
+        say(escaped(text(id)))
 
 
 def instance_describe(call: Call) -> None:
@@ -213,4 +213,4 @@ def plugin_ls(call: Call) -> None:
         say(indented(f"[{','.join(rows)}]", "", "  "))
         return
     header = [] if call.flags["quiet"] else [f"{'NAME':<20}\tLISTEN"]
-    say(*header, *(f"{one.name:<20}\t{one.address}" for one in found))
+    say(*header, *(f"{escaped(one.name):<20}\t{escaped(one.address)}" for one in found))
