@@ -2,12 +2,13 @@
 
 import asyncio
 import secrets
+from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from random import Random
 
 from skep.model.engine import JoinTokens, Node
-from skep.model.errors import NotReadyError, RejectedError, UnavailableError
+from skep.model.errors import NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
@@ -18,7 +19,9 @@ from skep.plugins.flavors.swarm_nodes import (
     CLUSTER_TAG,
     GROUP_LABEL,
     LOGICAL_ID_LABEL,
+    MANAGERS,
     REPORT_S,
+    NodeIndex,
     NodeRemoval,
     association_of,
     health_of,
@@ -47,6 +50,18 @@ STOPPED_TIMEOUT_FACTOR = 0.25
 
 LIST_TIMEOUT_MAX_S = 30.0
 """The timeout doubles after each expiry, up to this limit, because a busy host may be slow."""
+
+SHARED_S = 1.0
+"""How long one node list answers for all machines, since InfraKit's group plugin asks for each separately."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Reading:
+    """A Swarm's nodes, or the error of listing them. `instances` are the machines that they were listed for."""
+
+    outcome: NodeIndex | SkepError
+    at_s: float
+    instances: Sequence[InstanceDescription]
 
 
 def _random_id() -> str:
@@ -78,6 +93,9 @@ class SwarmFlavor:
         self._timeouts_s: dict[str, float] = {}
         self._silent: dict[str, dict[str, float]] = {}
         """For each cluster, when each node that has not reported was first seen."""
+        self._readings: dict[tuple[str, str], _Reading] = {}
+        self._reading: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
+        """Both by the spec's Host and the cluster's name."""
         self._engines = engines
         self._clock = clock
         self._random = random or Random()
@@ -151,10 +169,40 @@ class SwarmFlavor:
             return []
         wanted = read_swarm(properties, self._lenient)
         try:
-            nodes = await self._nodes(wanted, instances[0].tags, instances)
+            nodes = await self._shared_nodes(wanted, instances)
         except NotReadyError as error:
             return [MemberHealth(Health.UNKNOWN, detail=f"has not joined: {error}") for _ in instances]
-        return [health_of(wanted.role, nodes_of(instance, nodes)) for instance in instances]
+        return [health_of(wanted.role, nodes.of(instance)) for instance in instances]
+
+    async def _shared_nodes(self, wanted: SwarmProperties, instances: Sequence[InstanceDescription]) -> NodeIndex:
+        """Like `_nodes`, but reuse a recent list.
+
+        The controller reacts to node events, so it gets only the list that `strays` read for the same observation.
+        """
+        swarm = (wanted.host, self._name(wanted, instances[0].tags))
+        if not isinstance(self._clusters, HostCluster):
+            reading = self._readings.pop(swarm, None)
+            if reading is None or reading.instances is not instances or not self._is_recent(reading):
+                reading = await self._read(wanted, instances)
+        else:
+            async with self._reading[swarm]:
+                reading = self._readings.get(swarm)
+                if reading is None or not self._is_recent(reading):
+                    reading = self._readings[swarm] = await self._read(wanted, instances)
+        if isinstance(reading.outcome, SkepError):
+            raise reading.outcome
+        return reading.outcome
+
+    def _is_recent(self, reading: _Reading) -> bool:
+        return self._clock.monotonic_s() - reading.at_s < SHARED_S
+
+    async def _read(self, wanted: SwarmProperties, instances: Sequence[InstanceDescription]) -> _Reading:
+        outcome: NodeIndex | SkepError
+        try:
+            outcome = NodeIndex(await self._nodes(wanted, instances[0].tags, instances))
+        except SkepError as error:
+            outcome = error
+        return _Reading(outcome, self._clock.monotonic_s(), instances)
 
     async def _nodes(
         self, wanted: SwarmProperties, tags: Mapping[str, str], instances: Sequence[InstanceDescription] = ()
@@ -164,8 +212,9 @@ class SwarmFlavor:
         timeout_s = self._timeouts_s.pop(name, LIST_TIMEOUT_S)
         limit_s = timeout_s * (STOPPED_TIMEOUT_FACTOR if any(one.life is Life.STOPPED for one in instances) else 1.0)
         try:
-            # HostCluster tries hosts in turn, and each dead host takes its own timeout.
-            async with asyncio.timeout(None if isinstance(clusters, HostCluster) else limit_s):
+            if isinstance(clusters, HostCluster):  # it tries hosts in turn, and each dead host has its own timeout
+                return await clusters.nodes()
+            async with asyncio.timeout(limit_s):
                 return await (await clusters.manager(name)).nodes()
         except TimeoutError as error:
             self._timeouts_s[name] = min(2 * timeout_s, LIST_TIMEOUT_MAX_S)
@@ -184,6 +233,7 @@ class SwarmFlavor:
         nodes = await self._nodes(wanted, {GROUP_TAG: group}, instances)
         founder = wanted.role is Role.MANAGER and not isinstance(self._clusters_for(wanted), HostCluster)
         name, now_s = self._name(wanted, {GROUP_TAG: group}), self._clock.monotonic_s()
+        self._readings[wanted.host, name] = _Reading(NodeIndex(nodes), now_s, instances)
         silent = self._silent[name] = silent_since(nodes, self._silent.get(name, {}), now_s)
         stillborn = {node for node, since_s in silent.items() if now_s - since_s >= REPORT_S}
         return list(strays_of(group, instances, nodes, removed=removed, founder=founder, stillborn=stillborn))
@@ -202,6 +252,7 @@ class SwarmFlavor:
             await self._check_unreachable(wanted, instance)
         removal = NodeRemoval(clusters, name, self._clock, self._random, advance)
         await removal.leave(instance, request)
+        self._readings.pop((wanted.host, name), None)
 
     async def _check_unreachable(self, wanted: SwarmProperties, instance: InstanceDescription) -> None:
         """Raise NotReadyError while a manager without a machine is reachable.
@@ -255,7 +306,7 @@ async def _joining(clusters: Clusters, state: ClusterState, role: Role, logical_
     if role is Role.MANAGER and not state.id and state.bootstrap == logical_id:
         return _Joining(state, JoinTarget(logical_id))
     engine = await clusters.manager(state.name)
-    nodes = [node for node in await engine.nodes() if node.manager_addr and node.reachability == "reachable"]
+    nodes = [node for node in await engine.nodes(MANAGERS) if node.manager_addr and node.reachability == "reachable"]
     # On a retry, the first manager may be the only one. Its script detects that it has already joined.
     others = [node for node in nodes if node.addr != logical_id] or nodes
     if not others:

@@ -12,7 +12,7 @@ from skep.model.engine import EngineInfo, Node
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.machine import InstanceDescription
 from skep.model.state import ClusterState
-from skep.plugins.flavors.swarm_nodes import nodes_of
+from skep.plugins.flavors.swarm_nodes import MANAGERS, filters_for, nodes_of
 from skep.ports import Clock, Engine, Engines
 
 LEARN_S = 30.0
@@ -78,6 +78,8 @@ class Hosts:
     given: tuple[str, ...]
     learned: tuple[str, ...] = ()
     last: str = ""
+    trusted: bool = False
+    """The last endpoint answered the last request for the node list."""
     learned_at_s: float = float("-inf")
 
     def all(self) -> tuple[str, ...]:
@@ -144,6 +146,20 @@ class HostCluster:
             await self._best_info()
         raise NotReadyError(f"found no manager with a quorum at {self._named()}: {'; '.join(found)}")
 
+    async def nodes(self) -> Sequence[Node]:
+        """List all nodes. Searches for a manager only if the previous one fails. Raises like `manager`."""
+        if self._hosts.trusted:
+            self._hosts.trusted = False
+            with suppress(UnavailableError, RejectedError):
+                return await self._nodes_at(self._engines.engine(self._hosts.last))
+        return await self._nodes_at(await self.manager(""))
+
+    async def _nodes_at(self, manager: Engine) -> Sequence[Node]:
+        nodes = await manager.nodes()
+        self._learn(manager, nodes)
+        self._hosts.trusted = True
+        return nodes
+
     async def ends_with(self, instance: InstanceDescription) -> bool:
         """Whether the machine is the last manager, and the Swarm may end with it.
 
@@ -154,12 +170,12 @@ class HostCluster:
             manager = await self.manager("")
         except NotReadyError:
             return False
-        nodes = await manager.nodes()
+        own = {node.id for node in nodes_of(instance, await manager.nodes(filters_for(instance)))}
+        nodes = await manager.nodes(MANAGERS)
         self._learn(manager, nodes)
-        own = {node.id for node in nodes_of(instance, nodes)}
         managers = {node.id for node in nodes if node.role == "manager"}
         if managers and managers <= own:
-            _refuse_if_any_ready([node for node in nodes if node.id not in own])
+            _refuse_if_any_ready([node for node in await manager.nodes() if node.id not in own])
             return True
         if managers & own and not await self._has_other_manager(own):
             raise NotReadyError(
@@ -202,7 +218,7 @@ class HostCluster:
 
     async def _learn_if_due(self, engine: Engine) -> None:
         if self._clock.monotonic_s() >= self._hosts.learned_at_s + LEARN_S:
-            self._learn(engine, await engine.nodes({"role": ["manager"]}))
+            self._learn(engine, await engine.nodes(MANAGERS))
 
     def _learn(self, engine: Engine, nodes: Sequence[Node]) -> None:
         """Guess the managers' endpoints from their addresses and this engine's scheme and port."""

@@ -3,6 +3,7 @@
 A node's ID changes with every join, so nodes are matched by an engine label set beforehand (semantics.md N18).
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from hashlib import sha256
@@ -29,6 +30,8 @@ STRAY = "node:"
 """ID prefix for a node without a machine. The node's ID follows."""
 REPORT_S = 300.0
 """Deadline for a new node to report its hostname and labels. This normally takes a second."""
+MANAGERS = {"role": ("manager",)}
+"""Filters that list only the managers."""
 
 
 def association_for(request: str) -> str:
@@ -46,6 +49,32 @@ def nodes_of(instance: InstanceDescription, nodes: Sequence[Node]) -> list[Node]
     """Return the machine's nodes, ready ones first, then by ID. The first node represents the machine."""
     found = [node for node in nodes if _is_of(node, instance)]
     return sorted(found, key=lambda node: (not serves(node), node.state != "ready", node.state == "down", node.id))
+
+
+class NodeIndex:
+    """Finds the nodes of many machines without comparing each machine with each node."""
+
+    def __init__(self, nodes: Sequence[Node]) -> None:
+        self.nodes = nodes
+        self._by_name: defaultdict[str | None, list[Node]] = defaultdict(list)
+        for node in nodes:
+            names = (f"{STRAY}{node.id}", node.engine_labels.get(ASSOCIATION), node.addr, node.hostname, _address(node))
+            for name in set(filter(None, names)):
+                self._by_name[name].append(node)
+
+    def of(self, instance: InstanceDescription) -> list[Node]:
+        """Return the same nodes as `nodes_of`."""
+        names = (instance.id, association_of(instance.tags), instance.logical_id)
+        candidates = {node.id: node for name in names for node in self._by_name.get(name, ())}
+        return nodes_of(instance, list(candidates.values()))
+
+
+def filters_for(instance: InstanceDescription) -> dict[str, list[str]] | None:
+    """Return filters that list all nodes of this machine, or None if only the whole list is sure to have them."""
+    if instance.id.startswith(STRAY):
+        return {"id": [instance.id.removeprefix(STRAY)]}
+    association = association_of(instance.tags)
+    return {"label": [f"{ASSOCIATION}={association}"]} if association and not instance.logical_id else None
 
 
 def serves(node: Node) -> bool:
@@ -118,7 +147,7 @@ def strays_of(
     `founder`: the group initialised the Swarm, so it owns nodes that died before they reported their labels.
     `stillborn`: the IDs of such nodes that are not managers.
     """
-    owned = [nodes_of(instance, nodes) for instance in instances]
+    owned = list(map(NodeIndex(nodes).of, instances))
     counted = {found[0].id for found in owned if found}
     others = {node.id for found in owned for node in found} - counted
     for node in nodes:
@@ -183,7 +212,7 @@ class NodeRemoval:
             if await self._may_have_joined(instance):
                 raise
             return []
-        nodes = nodes_of(instance, await manager.nodes())
+        nodes = nodes_of(instance, await manager.nodes(filters_for(instance)))
         if sum(node.state == "ready" for node in nodes) > 1:
             raise RejectedError(
                 f"{len(nodes)} nodes carry the label of {instance.id}, and more than one is ready. "
@@ -212,7 +241,7 @@ class NodeRemoval:
             raise UnavailableError(f"node {node.hostname} is still a Raft member {DEMOTE_S:.0f} s after its demotion")
 
     async def _refuse_last_manager(self, node: Node) -> None:
-        managers = await (await self._drain.manager()).nodes({"role": ["manager"]})
+        managers = await (await self._drain.manager()).nodes(MANAGERS)
         if len(managers) == 1:
             raise RejectedError(
                 f"node {node.hostname} is the last manager of its cluster: without it the Swarm is lost. "
