@@ -155,6 +155,7 @@ def held(*digests: str) -> Image:
         ("nginx:1", [held("nginx@sha256:1"), held("nginx@sha256:1")], "nginx:1@sha256:1"),
         ("nginx:1", [held("nginx@sha256:1"), held("nginx@sha256:2")], ""),
         ("nginx:1", [held()], "nginx:1"),
+        ("docker.io/library/nginx:1", [held("nginx@sha256:1")], "docker.io/library/nginx:1@sha256:1"),
         ("nginx:1", [held("nginx@sha256:1"), held("other@sha256:1")], "nginx:1"),
         ("r.example.com:5000/a/b:2", [held("r.example.com:5000/a/b@sha256:1")], "r.example.com:5000/a/b:2@sha256:1"),
         ("r.example.com:5000/a/b", [held("r.example.com:5000/a/b@sha256:1")], "r.example.com:5000/a/b@sha256:1"),

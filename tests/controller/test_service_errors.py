@@ -9,12 +9,16 @@ from skep.controller.service_status import Trouble, counted, trouble_of
 from skep.model.engine import Service, Task
 from skep.model.plan import NoteKind as N
 from skep.model.spec import WorkloadSpec
+from skep.planner.messages import NOT_STARTED
 
 NOW_S, WINDOW_S = 10_000.0, 600.0
 NO_IMAGE = "No such image: skep/web:9"
 NOWHERE = "no suitable node (insufficient resources on 2 nodes)"
 EXIT = "task: non-zero exit (3)"
 KILLED, MOVED = "task: non-zero exit (255)", "assigned node no longer meets constraints"
+GONE = "No such container: web.1.x"
+NO_PATH = 'invalid mount config for type "bind": bind source path does not exist: /data'
+NO_LOG = "starting container failed: failed to initialize logging driver: unauthorized"
 
 
 def task(state: str, error: str = "", ago_s: float = 5.0) -> Task:
@@ -35,6 +39,11 @@ PENDING, COMING, RUNS = task("pending", NOWHERE), task("ready"), task("running")
         ("its machine was killed twice", [[*[task("failed", KILLED)] * 2, COMING]], None, KILLED),
         ("one exit and one drain", [[ENDED, task("rejected", MOVED), COMING]], None, EXIT),
         ("the program keeps exiting with 255", [[*[task("failed", KILLED)] * 4, COMING]], N.CRASH_LOOPING, KILLED),
+        ("four drains", [[*[task("rejected", MOVED)] * 4, COMING]], None, MOVED),
+        ("four restarts of its machine", [[*[task("failed", GONE)] * 4, COMING]], None, GONE),
+        ("a drain hides no crashes", [[ENDED, ENDED, task("rejected", MOVED)]], N.CRASH_LOOPING, EXIT),
+        ("it is rejected", [[task("rejected", NO_PATH)] * 2], N.CRASH_LOOPING, f"{NOT_STARTED}: {NO_PATH}"),
+        ("it does not start", [[task("failed", NO_LOG)] * 2], N.CRASH_LOOPING, f"{NOT_STARTED}: {NO_LOG}"),
         ("our clock was set back", [[*[task("failed", EXIT, -300.0)] * 2, RUNS]], N.CRASH_LOOPING, EXIT),
         ("it was set back far", [[*[task("failed", EXIT, -7000.0)] * 2, RUNS]], None, EXIT),
         ("that was long ago", [[*[task("failed", EXIT, 700.0)] * 3, RUNS]], None, EXIT),
@@ -59,6 +68,23 @@ def test_what_befalls_most_replicas_is_told(
     places = {(slot, ""): tasks for slot, tasks in enumerate(replicas, 1)}
     found = trouble_of(places, NOW_S, WINDOW_S)
     assert (found.kind, found.text) == (kind, text)
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        'failed to resolve reference "docker.io/library/web:9": docker.io/library/web:9: not found',
+        "toomanyrequests: You have reached your unauthenticated pull rate limit",
+        "unauthorized: authentication required",
+        "error from registry: access to the requested resource is not authorized",
+        "denied: requested access to the resource is denied",
+        'Get "https://registry.example.com/v2/": dial tcp: lookup registry.example.com: no such host',
+        "no matching manifest for linux/arm64 in the manifest list entries",
+    ],
+)
+def test_the_error_of_a_pull_is_not_a_crash(error: str) -> None:
+    tasks = [task("rejected", error)] * 3
+    assert trouble_of({(1, ""): tasks}, NOW_S, WINDOW_S) == Trouble(N.IMAGE_PULL_FAILED, error)
 
 
 DIED, BRIEF = task("failed", KILLED), replace(task("failed", EXIT, 200), created_s=NOW_S - 210)

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.docker import engine as engine_module
 from skep.docker.decode import pull_kind
 from skep.docker.engine import DockerEngine
 from skep.docker.routes import Access
@@ -89,7 +90,7 @@ async def test_a_registry_is_shown_the_credentials_of_this_host_and_nobody_else_
     heads: list[str] = []
 
     async def note(head: str, writer: asyncio.StreamWriter) -> None:
-        if "/services/s1 HTTP" not in head:  # the service as it was
+        if "/services/s1 HTTP" not in head and "/images/registry" not in head:  # the service and the local image
             heads.append(head)
         await say(writer, b'{"ID":"s1","Id":"c1","Spec":{},"Descriptor":{"digest":"sha256:1"}}')
 
@@ -207,3 +208,45 @@ async def test_an_image_is_pinned_with_the_platforms_that_the_docker_cli_writes(
     assert pinned.reference == f"{IMAGE}@sha256:1"
     assert pinned.platforms == ("linux/amd64", "unknown/unknown", "linux/", "linux/")
     assert "login-of-a-client" in heads[-1]
+
+
+async def test_a_digest_of_the_containerd_store_is_unconfirmed(tmp_path: Path) -> None:
+    body = b'{"Id":"sha256:1","RepoDigests":["web@sha256:1"],"Descriptor":{"digest":"sha256:1"}}'
+    async with serving(tmp_path / "s", answering(body)) as endpoint:
+        engine = DockerEngine(endpoint)
+        assert await engine.image("web") == Image("sha256:1", (), ("web@sha256:1",))
+        await engine.close()
+
+
+TIMED_OUT = "dial tcp: lookup registry.example.com on 127.0.0.11:53: read udp: i/o timeout"
+
+
+@pytest.mark.parametrize(
+    ("digests", "error", "questions"),
+    [([], "", 0), ([], TIMED_OUT, 1), ([], "denied", 2), (["web@sha256:2"], TIMED_OUT, 2)],
+    ids=["no response", "no name server", "a refusal", "a pulled image"],
+)
+async def test_a_silent_registry_is_not_asked_again_about_local_images(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, digests: list[str], error: str, questions: int
+) -> None:
+    answered, over = [], asyncio.Event()
+
+    async def answer(head: str, writer: asyncio.StreamWriter) -> None:
+        if "/images/" in head:
+            await say(writer, json.dumps(HELD | {"RepoDigests": digests}).encode())
+        elif error:
+            answered.append(head)
+            await say(writer, json.dumps({"message": error}).encode(), "500 Internal Server Error")
+        else:
+            await over.wait()
+
+    async with serving(tmp_path / "s", answer) as endpoint:
+        engine = DockerEngine(endpoint)
+        monkeypatch.setattr(engine_module, "HELD_PATIENCE_S", 600 if error else 0.01)
+        assert await engine.resolve_digest(IMAGE) is None
+        error = error or "denied"
+        monkeypatch.setattr(engine_module, "HELD_PATIENCE_S", 600)
+        assert await engine.pin_image("registry.example.com/other:1") is None
+        over.set()
+        await engine.close()
+    assert len(answered) == questions

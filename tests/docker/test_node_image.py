@@ -22,8 +22,9 @@ from skep.docker.node_image import (
     node_entries,
     tar_stream,
 )
-from skep.model.engine import EngineInfo
+from skep.model.engine import EngineInfo, Image
 from skep.model.errors import NoImageError, NotFoundError, RejectedError
+from skep.model.images import normal
 from tests.conditions import until
 from tests.engines.host import HostEngine
 
@@ -39,12 +40,21 @@ class EngineOf:
     asked: list[str] = field(default_factory=list)
     endpoint: str = "unix:///x"
     version: str = INFO.version
+    is_silent: bool = False
 
     async def info(self) -> EngineInfo:
         return replace(INFO, version=self.version)
 
     async def image_ids(self) -> Mapping[str, str]:
         return dict(self.images)
+
+    async def image(self, image: str) -> Image | None:
+        return Image(self.images[normal(image)]) if normal(image) in self.images else None
+
+    async def resolve_digest(self, image: str) -> str | None:
+        if self.is_silent:
+            await asyncio.Event().wait()
+        return f"{image}@sha256:9" if image in self.registry else None
 
     async def pull_image(self, image: str, *, timeout_s: float) -> bool:
         self.asked.append(f"pull {image} {timeout_s:g}")
@@ -75,12 +85,18 @@ async def test_an_image_that_is_there_is_not_pulled() -> None:
     assert engine.asked == []
 
 
-async def test_without_a_registry_it_is_built_once_and_the_pull_is_not_repeated() -> None:
-    engine = EngineOf()
+@pytest.mark.parametrize("is_silent", [False, True])
+async def test_without_a_registry_it_is_built_once_and_waits_for_no_pull(is_silent: bool) -> None:
+    engine = EngineOf(is_silent=is_silent)
     images = NodeImages(engine, 5)
     names = await asyncio.gather(*(images.ensure() for _ in range(3)))
     assert set(names) == {"skep/node:20.10.24.dfsg1-1"}
-    assert engine.asked == [f"pull {REGISTRY_IMAGE} 5", "import skep/node:20.10.24.dfsg1-1"]
+    assert engine.asked == ["import skep/node:20.10.24.dfsg1-1"]
+
+
+@pytest.mark.parametrize("name", ["mynode", "docker.io/library/mynode:latest"])
+async def test_a_local_image_is_found_in_any_spelling(name: str) -> None:
+    assert await NodeImages(EngineOf({"mynode:latest": "sha256:1"}), 5).ensure(name) == name
 
 
 async def test_another_engine_gets_another_image() -> None:

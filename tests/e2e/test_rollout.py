@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.model.images import normal
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.machine import ask
 from tests.e2e.skep import Skep
@@ -31,7 +32,7 @@ def census(machines: int, containers: int) -> Census:
 def images(world: World) -> set[str]:
     """Of all containers of `web`."""
     listings = [ask(world.socket(machine), "/containers/json") or [] for machine in world.machines()]
-    return {one["Image"] for listing in listings for one in listing}
+    return {normal(one["Image"]) for listing in listings for one in listing}
 
 
 def of_second_image(skep: Skep) -> str:

@@ -39,7 +39,10 @@ class LocalCalls(Calls):
 
     async def container(self, container: str) -> Container | None:
         host = await self._reach()
-        return next((c.shown for c in host.containers.values() if container in (c.shown.id, c.shown.name)), None)
+        found = next((c for c in host.containers.values() if container in (c.shown.id, c.shown.name)), None)
+        if found is None or found.shown.exit_code is None:
+            return found and found.shown
+        return replace(found.shown, oom_killed=found.out_of_memory)
 
     async def container_origin(self, container: str) -> ContainerOrigin | None:
         found = (await self._reach()).containers.get(container)
@@ -199,6 +202,11 @@ class LocalCalls(Calls):
         id = f"sha256:{sha256(data + repr(changes).encode()).hexdigest()}"
         await self._act("import image", lambda host: host.images.__setitem__(image, id))
         return id
+
+    async def tag_image(self, image: str, name: str) -> None:
+        if (held := await self.image(image)) is None:
+            raise NotFoundError(f"No such image: {image}")
+        await self._act("tag image", lambda host: host.images.__setitem__(name, held.id))
 
     async def pull_image(self, image: str, *, timeout_s: float) -> bool:
         name, _, asked = image.partition("@")

@@ -24,6 +24,7 @@ class FakeContainer:
     shown: Container
     body: JsonObject
     stop_code: int = 143
+    out_of_memory: bool = False
     connected: dict[str, JsonObject] = field(default_factory=dict)
 
     def run(self, ports: Ports = ()) -> None:

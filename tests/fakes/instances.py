@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
+from skep.model.images import alias, normal
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
@@ -240,15 +241,23 @@ class SimInstances:
             await self._kernel.clock.sleep(self._kernel.timings.call_timeout_s)
             raise UnavailableError(f"{SCHEME}{instance}: no response in time")
         holds = self._running(instance).host.images
-        return [image for image in images if self._machines.host_images.get(image) not in (None, holds.get(image))]
+        return [
+            image
+            for image in images
+            if self._machines.host_images.get(normal(image)) not in (None, holds.get(normal(image)))
+        ]
+
+    async def absent_images(self, images: Sequence[str]) -> Sequence[str]:
+        return [image for image in images if normal(image) not in self._machines.host_images]
 
     async def load_images(self, instance: str, images: Sequence[str]) -> None:
-        missing = [image for image in images if image not in self._machines.host_images]
-        if missing:
+        if missing := await self.absent_images(images):
             raise RejectedError(f"this host's engine has no image {', '.join(missing)}")
         await self._act("load images", self._kernel.timings.load_image_s)
         host = self._running(instance).host
-        host.images |= {image: self._machines.host_images[image] for image in images}
+        host.images |= {
+            name(image): self._machines.host_images[normal(image)] for image in images for name in (normal, alias)
+        }
         self._kernel.changed(f"{instance} holds {', '.join(images)}", by_us=True)
 
     async def changes(self) -> AsyncIterator[str]:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from skep.model.engine import Service, Task
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
+from skep.model.images import unaliased
 from skep.model.json import JsonObject
 from tests.fakes.tasks import (
     SimService,
@@ -343,7 +344,7 @@ class Orchestrator:
         told = _EXIT.search(task.template)
         if told:
             self._kernel.later(self._kernel.timings.task_fail_s, self._exit, service, task, int(told[1]))
-        if task.image.partition("@")[0] in self.bad_images:
+        if unaliased(task.image).partition("@")[0] in self.bad_images:
             self._kernel.later(self._kernel.timings.task_fail_s, self._die, service, task)
         self.reconcile()
 

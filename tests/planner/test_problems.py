@@ -14,6 +14,8 @@ from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummar
 from skep.model.plan import Note, NoteKind
 from skep.model.state import Condition, ConditionType, Life
 from skep.model.views import KeyView
+from skep.planner.container_spec import OUT_OF_MEMORY
+from skep.planner.messages import NOT_STARTED
 from skep.planner.object_problems import RULES, SIDE_RULES, ObjectFacts, Shortfall, Step, object_problems
 from skep.planner.problems import Causes, Incident, NodeFacts, Symptom, aged, by_urgency, node_problem
 
@@ -193,3 +195,11 @@ def test_an_outage_explains_its_managers_groups_and_services() -> None:
     symptoms = [symptom("Unreachable", **WORKERS), symptom("SourceSilent")]
     assert merged(causes, symptoms) == ["under-way ClusterUnreachable web"]
     assert [(p.next, p.nodes) for p in causes.problems()] == [("n1: skep restarts it", ("n1",))]
+
+
+@pytest.mark.parametrize("error", [f"{NOT_STARTED}: invalid mount config", f"exited with code 137: {OUT_OF_MEMORY}"])
+def test_a_crash_loop_with_a_known_cause_does_not_point_to_the_output(error: str) -> None:
+    loop = Condition(ConditionType.CRASH_LOOPING, True, "CrashLooping", error, NOW_S)
+    [problem] = object_problems(ObjectFacts(replace(WEB, conditions=(loop,))))
+    assert (problem.reason, problem.command) == ("CrashLooping", "skep workload describe web")
+    assert "output" not in problem.advice

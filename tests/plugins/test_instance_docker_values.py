@@ -16,7 +16,7 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceSpec
 from skep.model.state import Life
 from skep.plugins.docker.containers import SCRIPT, container_body
-from skep.plugins.docker.instances import life_of, outdated, tagged
+from skep.plugins.docker.instances import life_of, outdated
 from skep.plugins.docker.machine import Folder, Machine, hostname_of, machine_of, name_of, wanted
 from skep.plugins.docker.networks import (
     Route,
@@ -204,7 +204,7 @@ def test_properties_have_defaults() -> None:
 def test_images_that_a_machine_lacks_or_has_in_another_build() -> None:
     host = {"a:1": "x", "b:latest": "y", "c:1": "z"}
     assert outdated(["a:1", "b", "c:1", "d:1"], host, {"a:1": "x", "b:latest": "old"}) == ["b", "c:1"]
-    assert tagged("host:5000/a") == "host:5000/a:latest"
+    assert outdated(["docker.io/library/a:1"], host, {}) == ["docker.io/library/a:1"]
 
 
 def test_the_folder_is_private_and_init_is_seen_whole(tmp_path: Path) -> None:

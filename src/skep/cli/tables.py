@@ -63,12 +63,15 @@ STACK_ADVICE = {
 }
 """Replaces `ADVICE` for a stack and its workloads, which cannot be applied or rolled back separately."""
 
+NOT_STARTED = "container cannot be started"
+"""Marks a crash loop without any output, as in planner/messages.py."""
+
 AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. To try again, use `resume` or `retry`."
 """Advice for a failed rollout that skep paused."""
 
 
 class State:
-    """A state from a fixed list, and its explanation. Ready has a detail only after an automatic rollback."""
+    """A state from a fixed list, and its explanation. Ready has a detail after a rollback, or if Images lacks one."""
 
     __slots__ = ("detail", "word")
 
@@ -92,7 +95,8 @@ def state_of(view: View) -> State:
         detail = next(failures, f"generation {view['generation']} is not reconciled yet")
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
-        return State("Ready", rollback_detail(view))
+        missing = (plain(c["message"]) for c in view["conditions"] if c["type"] == "ImageMissing")
+        return State("Ready", next(missing, rollback_detail(view)))
     found = {condition["type"]: condition for condition in view["conditions"]}
     for kind, status, word in PROBLEM_STATES:
         condition = found.get(kind)
@@ -111,7 +115,8 @@ def state_of(view: View) -> State:
 
 def advice(view: View) -> str:
     """The suggested action for the object's state, or an empty string."""
-    word = state_of(view).word
+    state = state_of(view)
+    word = "Failing" if state.word == "CrashLooping" and NOT_STARTED in state.detail else state.word
     text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
     if stack := view["name"] if view["kind"] == "stack" else view.get("stack"):
         text = STACK_ADVICE.get("Failed" if text == AFTER_FAILURE else word, text)

@@ -7,10 +7,11 @@ workload's name are listed too.
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from skep.controller.engines import PATIENCE_S, PROBES_MIN, Brake, Silence, StaticClusters, judge
-from skep.model.engine import ClusterSnapshot, Container
+from skep.model.dataclass import dataclass
+from skep.model.engine import KILLED_CODE, ClusterSnapshot, Container
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.state import Life
 from skep.planner import container_spec, service_spec
@@ -151,6 +152,12 @@ class _EngineCache:
         known = self.containers.get(listed.id)
         return listed.id in self.gone or (known is not None and _stage(listed) < _stage(known))
 
+    def with_cause(self, listed: Container) -> Container:
+        """Add what an inspection has told about the container's exit."""
+        known = self.containers.get(listed.id)
+        is_told = known is not None and known.oom_killed is not None and known.exit_code == listed.exit_code
+        return replace(listed, oom_killed=known.oom_killed) if known and is_told else listed
+
     def drop(self, container: str) -> None:
         self.containers.pop(container, None)
         self.gone[container] = None
@@ -282,12 +289,13 @@ class ContainerInventory:
         answer = await engine.containers({service_spec.STATE_LABEL: self._workload})
         # Read after the response, to include containers created or removed during the request.
         cache = self._caches.get(source, _EngineCache())
-        listed = {c.id: c for c in answer if _counts(c) and self._concerns(c)}
+        listed = {c.id: cache.with_cause(c) for c in answer if _counts(c) and self._concerns(c)}
         self.hidden.listed({c.labels.get(container_spec.REQUEST_LABEL, "") for c in listed.values()}, listed)
         self._down.listed({c.node for c in listed.values() if not _is_node_up(c)})
         doubted = [id for id in cache.containers if id not in listed]
         late = {*self._book.pop_changed(self.cluster, source, listed), *_revived(cache, listed)}
         late |= self._first_seen(cache, listed)
+        late |= {id for id, c in listed.items() if c.exit_code == KILLED_CODE and c.oom_killed is None}
         doubted += [id for id, c in listed.items() if _is_node_up(c) and (id in late or cache.doubts(c))]
         looks = await asyncio.gather(*(self._inspect(source, cache.containers.get(id) or listed[id]) for id in doubted))
         self._caches[source] = cache

@@ -11,10 +11,21 @@ from skep.controller.backend import Resolved
 from skep.controller.container_inventory import CLASSIC_AGE_S, LISTING_S, ContainerInventory, UnlistedContainers
 from skep.controller.containers import ContainerActuator, ContainerWorkload
 from skep.controller.engines import StaticClusters
-from skep.controller.image_digests import has_tag_moved, image_held, is_awaited, is_due, pin, pin_settled, settled_image
+from skep.controller.image_digests import (
+    has_tag_moved,
+    image_held,
+    is_awaited,
+    is_due,
+    local_image,
+    pin,
+    pin_settled,
+    pinned,
+    settled_image,
+)
 from skep.controller.revisions import apply_pause, as_settled, failure_action, is_automatic, settled_spec
 from skep.model.engine import ClusterKind, ClusterSnapshot, Image
 from skep.model.errors import BugError, SkepError
+from skep.model.images import same_image
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Desired, Limits, Record
 from skep.planner import container_spec, service_spec
@@ -66,7 +77,7 @@ class ContainerBackend:
         if not document.removed:
             record = pin_settled(asked, record, spec.image) or record
             record, unfixed = await self._fixed(asked, spec, record, sight)
-        image = record.image if record.image_spec == spec.image else spec.image
+        image = pinned(record, spec.image)
         workload = self._workload(document, spec, image, sight, record.platforms)
         followed = self._settled(asked, record, workload, sight)
         settled = container_spec.render(followed, settled_image(record), self._controller) if followed else {}
@@ -128,14 +139,14 @@ class ContainerBackend:
         stays = document.removed or document.paused or record.settled in (0, document.generation)
         told = None if stays or workload.spec.restart.once else settled_spec(document, record)
         spec = spec_of(told) if told is not None else None
-        if not isinstance(spec, WorkloadSpec) or record.settled_image_spec != spec.image:
+        if not isinstance(spec, WorkloadSpec) or not same_image(record.settled_image_spec, spec.image):
             return None
         places = {e.source for e in sight.engines if container_spec.fits(spec, e)}
         crowded = (container_spec.per_engine_max(spec) or inf) < (container_spec.per_engine_max(workload.spec) or inf)
         if crowded or not places.issuperset(workload.sources) or container_spec.refusal(spec, sight.engines):
             return None
         image = settled_image(record)
-        if has_tag_moved(record) and image == spec.image:
+        if has_tag_moved(record) and same_image(image, spec.image):
             # The tag has moved, and the old image is unknown.
             return None
         return None if container_spec.render(spec, image, self._controller) == workload.rendered else spec
@@ -204,11 +215,11 @@ class ContainerBackend:
         if not is_due(asked, record, spec.image):
             return record, ""
         answering = [e.source for e in sight.engines if e.answers]
-        held, error = await self._ask_all(sight, answering, lambda engine: engine.image(spec.image), LISTING_S)
+        held, error = await self._ask_all(sight, answering, lambda engine: local_image(engine, spec.image), LISTING_S)
         if not held:
             return record, error
         images = [i for i in held.values() if i is not None]
-        image = "" if record.image_spec == spec.image else image_held(spec.image, images)
+        image = "" if same_image(record.image_spec, spec.image) else image_held(spec.image, images)
         if not image:
             told, error = await self._ask_all(sight, held, lambda engine: engine.resolve_digest(spec.image), None)
             if not told:

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from skep.controller.adoption import Adopter, Adoptions, Choice, left_alone, place_of
 from skep.controller.container_inventory import ContainerInventory, Found, Listing
@@ -10,6 +10,7 @@ from skep.controller.engines import StaticClusters
 from skep.controller.ownership import OwnerProbe, keeper_of, kept_name
 from skep.logs import log
 from skep.model import placeholders
+from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container
 from skep.model.errors import (
     BugError,
@@ -20,6 +21,7 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
+from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, object_at
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
@@ -221,7 +223,7 @@ class ContainerActuator:
         if made is None:
             return ""
         is_held = image is not None and image.id == found.container.image_id
-        if not is_held and image_asked_for(made.container).partition("@")[0] != workload.spec.image:
+        if not is_held and not is_of_tag(image_asked_for(made.container), workload.spec.image):
             return ""
         written = service_spec.format_kept(labels, labels.get(service_spec.FINGERPRINT_LABEL, ""))
         rendered = container_spec.render(workload.spec, name, labels[service_spec.CONTROLLER_LABEL], written)
@@ -382,6 +384,9 @@ class ContainerActuator:
         except NotFoundError as error:
             if await engine.image(image) is not None:
                 raise RejectedError(str(error)) from error
+        # After a rebuild, the containerd image store finds the earlier image only by its digest alone.
+        if (digest := image.partition("@")[2]) and await engine.image(digest) is not None:
+            return await engine.create_container(name, {**body, "Image": digest})
         await engine.fetch_image(image)
         return await engine.create_container(name, body)
 

@@ -4,13 +4,15 @@ If a drain stops a task that an update has just created, the Swarm counts a fail
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
 from typing import Protocol
 
 from skep.controller.clusters import Topology
+from skep.controller.group_images import lists
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.reconciler import LastReconcile
 from skep.controller.revisions import revision_at, sized_like
+from skep.model.dataclass import dataclass
+from skep.model.images import same_image
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record
@@ -80,10 +82,11 @@ class GroupReadiness:
 
     async def _lacks(self, document: SpecDocument, image: str) -> bool:
         spec = spec_of(document.spec)
-        if not isinstance(spec, GroupSpec) or image not in spec.images:
+        if not isinstance(spec, GroupSpec) or not lists(spec, image):
             return False
         seen = _seen_of(document, await self._standing(document.key))
-        return seen is None or any(f"image {image}" in member.drift for member in seen.observed.members)
+        drifts = {f"image {listed}" for listed in spec.images if same_image(listed, image)}
+        return seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
 
     async def _is_moving(self, document: SpecDocument) -> bool:
         """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""

@@ -1,18 +1,26 @@
 """Pins the image tag of a revision to a digest, and decides when to resolve it again (W40)."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
 from skep.controller.revisions import is_automatic
 from skep.model.engine import Image
 from skep.model.errors import SkepError
+from skep.model.images import repository, same_image, unaliased
 from skep.model.state import Record
 from skep.ports import Engine
 from skep.store.documents import SpecDocument
 
-HELD_PATIENCE_S = 5.0
-"""Registry timeout for an image that was built or loaded locally. Without DNS, the engine would wait 20 s."""
+PLATFORMS_PATIENCE_S = 5.0
+
+FindAlias = Callable[[], Awaitable[str]]
+"""Returns the alias under which all nodes hold a workload's image, or "" (group_images.py)."""
+
+
+def pinned(record: Record, image: str) -> str:
+    """The reference that the tag `image` is pinned to, or the tag until then."""
+    return record.image if record.image and same_image(record.image_spec, image) else image
 
 
 def is_awaited(document: SpecDocument, record: Record) -> bool:
@@ -22,7 +30,7 @@ def is_awaited(document: SpecDocument, record: Record) -> bool:
 
 def is_due(document: SpecDocument, record: Record, image: str) -> bool:
     """Whether to resolve the tag now. A request to resolve it again waits while rollouts are paused."""
-    return record.image_spec != image or (document.paused is None and is_awaited(document, record))
+    return not same_image(record.image_spec, image) or (document.paused is None and is_awaited(document, record))
 
 
 def pin(document: SpecDocument, record: Record, image: str, told: str | None, held: Sequence[Image]) -> Record:
@@ -35,48 +43,58 @@ def pin(document: SpecDocument, record: Record, image: str, told: str | None, he
     id = ids.pop() if len(ids) == 1 else ""
     done = replace(record, image_spec=image, resolved=document.resolve)
     if told and "@" in told:
-        return replace(done, image=told, image_id="")
-    if record.image_spec != image:
+        return _with_digest(done, told)
+    if not same_image(record.image_spec, image):
         return replace(done, image=image, image_id=id)
-    if id in ("", record.image_id):
+    if id in ("", record.image_id, record.image.partition("@")[2]):
         return done
     name = image_held(image, held)
-    return replace(done, image=name, image_id="") if "@" in name else replace(done, image=id, image_id=id)
+    return _with_digest(done, name) if "@" in name else replace(done, image=id, image_id=id)
 
 
-async def pin_on_swarm(document: SpecDocument, record: Record, image: str, manager: Engine | None) -> Record:
+def _with_digest(record: Record, reference: str) -> Record:
+    """The pin keeps its spelling, because another one would replace the containers."""
+    return replace(record, image=record.image if same_image(record.image, reference) else reference, image_id="")
+
+
+async def pin_on_swarm(
+    document: SpecDocument, record: Record, image: str, manager: Engine | None, find_alias: FindAlias
+) -> Record:
     """Pin the image through a manager, if one is reachable. It checks the registry and its local images.
 
-    While paused, the image stays that of the update that the Swarm is finishing (W49).
+    No registry is asked about an image that this host has copied to all nodes, unless one has provided it before. While
+    paused, the image stays that of the update that the Swarm is finishing (W49).
     """
     is_finishing = document.paused is not None and record.begun != record.settled
-    if not is_finishing or is_automatic(document) or record.image_spec != image:
+    if not is_finishing or is_automatic(document) or not same_image(record.image_spec, image):
         record = pin_settled(document, record, image) or record
     if manager is None or not is_due(document, record, image):
         return record
     held = await manager.image(image)
-    is_brought = held is not None and not held.digests
-    try:
-        async with asyncio.timeout(registry_timeout_s(held)):
-            told = await manager.resolve_digest(image)
-    except TimeoutError:
-        told = None
+    alias = "" if "@" in pinned(record, image) else await find_alias()
+    told = None if alias else await manager.resolve_digest(image)
     done = pin(document, record, image, told, [held] if held else [])
+    is_new = not same_image(record.image_spec, image)
+    if (is_new and alias) or (not alias and unaliased(done.image) != done.image):
+        done = replace(done, image=alias or image)
     if done.image == record.image:
         return done
     # Do not wait again for a registry that did not respond.
-    platforms = await _platforms(manager, done.image) if told or is_brought else ()
+    platforms = await _platforms(manager, done.image) if told or (held and not held.digests) else ()
     return replace(done, platforms=platforms)
 
 
-def registry_timeout_s(held: Image | None) -> float | None:
-    """The time to wait for a registry, given the manager's own copy of the image."""
-    return HELD_PATIENCE_S if held is not None and not held.digests else None
+async def local_image(engine: Engine, image: str) -> Image | None:
+    """The engine's copy of an image. An unconfirmed digest counts only if the image's registry knows it."""
+    held = await engine.image(image)
+    if held is not None and (digest := _digest_of(image, held.unconfirmed)) and "@" not in image:
+        return Image(held.id, held.unconfirmed) if await engine.pin_image(f"{image}@{digest}") else held
+    return held
 
 
 async def _platforms(manager: Engine, image: str) -> tuple[str, ...]:
     try:
-        async with asyncio.timeout(HELD_PATIENCE_S):
+        async with asyncio.timeout(PLATFORMS_PATIENCE_S):
             return tuple(await manager.platforms(image))
     except (SkepError, TimeoutError):
         return ()
@@ -92,10 +110,10 @@ def pin_settled(document: SpecDocument, record: Record, image: str) -> Record | 
 
     If the tag was resolved for the paused template, it is resolved again on resume.
     """
-    if not goes_back(document) or record.settled_image_spec != image:
+    if not goes_back(document) or not same_image(record.settled_image_spec, image):
         return None
     before = settled_image(record)
-    is_left = document.paused is not None and record.image_spec == image and record.image != before
+    is_left = document.paused is not None and same_image(record.image_spec, image) and record.image != before
     return replace(
         record,
         image=before,
@@ -115,7 +133,7 @@ def pin_restored(document: SpecDocument, record: Record) -> Record:
     if wanted is None or document.paused or not is_awaited(document, record):
         return record
     image = wanted.image
-    if "@" not in image and wanted.image_id and record.image_spec == wanted.image_spec:
+    if "@" not in image and wanted.image_id and same_image(record.image_spec, wanted.image_spec):
         image = record.image if record.image_id == wanted.image_id else wanted.image_id
     return replace(
         record,
@@ -129,13 +147,13 @@ def pin_restored(document: SpecDocument, record: Record) -> Record:
 
 def settled_image(record: Record) -> str:
     """Return the settled image. An image without a digest is named by its ID if its tag has moved."""
-    is_moved = has_tag_moved(record) and record.settled_image == record.settled_image_spec
+    is_moved = has_tag_moved(record) and same_image(record.settled_image, record.settled_image_spec)
     return record.settled_image_id if is_moved and record.settled_image_id else record.settled_image
 
 
 def has_tag_moved(record: Record) -> bool:
     """Whether the settled tag has since been resolved to another image."""
-    return record.image_spec == record.settled_image_spec and record.image != record.settled_image
+    return record.image != record.settled_image and same_image(record.image_spec, record.settled_image_spec)
 
 
 def image_held(image: str, held: Sequence[Image]) -> str:
@@ -145,14 +163,12 @@ def image_held(image: str, held: Sequence[Image]) -> str:
     """
     if "@" in image:
         return image
-    repository = _repository(image)
-    digests = {next((d for d in i.digests if d.partition("@")[0] == repository), "") for i in held}
+    digests = {_digest_of(image, one.digests) for one in held}
     if "" in digests:
         return image
-    return f"{image}@{digests.pop().partition('@')[2]}" if len(digests) == 1 else ""
+    return f"{image}@{digests.pop()}" if len(digests) == 1 else ""
 
 
-def _repository(image: str) -> str:
-    """The name without its tag; a colon before the last slash is a registry's port."""
-    head, slash, last = image.rpartition("/")
-    return head + slash + last.partition(":")[0]
+def _digest_of(image: str, digests: Sequence[str]) -> str:
+    """The digest in the image's own repository, or ""."""
+    return next((one.partition("@")[2] for one in digests if repository(one) == repository(image)), "")

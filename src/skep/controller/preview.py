@@ -9,6 +9,7 @@ from skep.controller.clusters import Topology
 from skep.controller.reconciler import LastReconcile, Reconciler
 from skep.controller.repository import SpecCatalog, is_unchanged, next_document
 from skep.controller.revisions import as_begun, as_settled, fields, revision_at
+from skep.model.images import normal
 from skep.model.plan import Action, ActionKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
@@ -174,14 +175,14 @@ def _of_tasks(spec: WorkloadSpec) -> object:
         {name: name for name in service_spec.config_names(spec)},
         {name: name for name in spec.networks},
     )
-    rendered = service_spec.render(spec, spec.image, "", names)
+    rendered = service_spec.render(spec, normal(spec.image), "", names)
     template = rendered["TaskTemplate"]
     assert isinstance(template, Mapping)
     return service_spec.pruned({**template, "Placement": None, "Ports": rendered["EndpointSpec"]})
 
 
 def _is_other_container(old: WorkloadSpec, new: WorkloadSpec) -> bool:
-    return container_spec.render(old, old.image, "") != container_spec.render(new, new.image, "")
+    return container_spec.render(old, normal(old.image), "") != container_spec.render(new, normal(new.image), "")
 
 
 # --- Dry run

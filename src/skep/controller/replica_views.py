@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from urllib.parse import urlsplit
 
 from skep.controller.container_inventory import Found
@@ -10,8 +10,10 @@ from skep.controller.containers import ContainerActuator
 from skep.controller.reconciler import LastReconcile
 from skep.controller.service_status import ENDED, FAILED, STOPPED, error_of, has_restart_limit
 from skep.controller.services import ServiceActuator, Workload
+from skep.model.dataclass import dataclass
 from skep.model.engine import EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
+from skep.model.images import unaliased
 from skep.model.nodes import address_of, availability_of
 from skep.model.spec import Kind
 from skep.model.state import Entry, Failure, Health, Ledger, Life, Member, Role
@@ -304,7 +306,7 @@ class _TaskRows:
             next=text,
             next_in_s=max(0.0, at_s - self.now.wall_s) if at_s else -1.0,
             next_at_s=at_s,
-            image=task.image,
+            image=unaliased(task.image),
         )
 
     def _next(self, task: Task, ended: Sequence[Task]) -> tuple[str, float]:

@@ -4,9 +4,10 @@ import math
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import takewhile
 
+from skep.model.dataclass import dataclass
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.plan import NoteKind
 from skep.model.service_drain import is_halted
@@ -14,6 +15,7 @@ from skep.model.spec import Restart, WorkloadSpec
 from skep.model.state import Crash
 from skep.planner.constraints import is_open, may_run
 from skep.planner.members import LASTING_MAX_S
+from skep.planner.messages import NOT_STARTED
 from skep.planner.restarts import CRASH_LOOP_ENDS
 from skep.planner.service_spec import has_health_check
 
@@ -21,11 +23,22 @@ from skep.planner.service_spec import has_health_check
 
 FAILED = frozenset({"failed", "rejected"})
 
-_NO_IMAGE = re.compile(r"No such image|pull access denied|manifest (for|unknown)|error pulling image", re.IGNORECASE)
-"""Task errors that mean a failed pull."""
+_NO_IMAGE = re.compile(
+    r"No such image|pull access denied|manifest (for|unknown)|error pulling image|failed to (resolve reference|pull)"
+    r"|toomanyrequests|(^|: )(unauthorized|denied)\b|no basic auth credentials|error from registry"
+    r"|no matching manifest|no match for platform|failed to (copy: httpReadSeeker|register layer|extract layer)"
+    r"|(Get|Head) \"?https?://\S+/v2/|received unexpected HTTP status",
+    re.IGNORECASE,
+)
+"""Task errors that mean a failed pull. Engines before 29.7 report only the first; later ones pass on the cause."""
 
-_NODE_FAULT = re.compile(r"non-zero exit \(255\)|No such container|node no longer meets constraints")
-"""Errors of tasks whose node was restarted or drained. An engine reports code 255 for containers that died with it."""
+_START_FAILED = "starting container failed"
+
+_DIED_WITH_NODE = "non-zero exit (255)"
+"""An engine reports this code for containers that died with it."""
+
+_NODE_FAULT = re.compile(rf"{re.escape(_DIED_WITH_NODE)}|No such container|node no longer meets constraints")
+"""Errors of tasks whose node was restarted or drained."""
 
 FULL_HISTORY = 4
 """Swarm keeps this many exits of a replica. So many are a crash loop in any case: programs can exit with 255 too."""
@@ -46,8 +59,8 @@ class Trouble:
 
 
 def kind_of(text: str) -> NoteKind | None:
-    """Classify the error of an undone release."""
-    return NoteKind.IMAGE_PULL_FAILED if _NO_IMAGE.search(text) else None
+    """Classify a task's error, or that of an undone release."""
+    return NoteKind.IMAGE_PULL_FAILED if _NO_IMAGE.search(text) and _START_FAILED not in text else None
 
 
 def trouble_of(places: Mapping[tuple[int, str], Sequence[Task]], wall_s: float, window_s: float) -> Trouble:
@@ -82,11 +95,15 @@ def _replica_trouble(tasks: Sequence[Task], wall_s: float, window_s: float) -> T
         return Trouble(NoteKind.UNPLACEABLE, last.error)
     if not failed or _has_outlived(last, failed[-1], wall_s):
         return Trouble(None, "")
-    if last.state != "running" and _NO_IMAGE.search(failed[-1].error):
+    if last.state != "running" and kind_of(failed[-1].error):
         return Trouble(NoteKind.IMAGE_PULL_FAILED, failed[-1].error)
-    crashes = sum(not _NODE_FAULT.search(task.error) for task in failed)
-    is_looping = crashes >= CRASH_LOOP_ENDS or len(failed) >= FULL_HISTORY
-    return Trouble(NoteKind.CRASH_LOOPING if is_looping else None, failed[-1].error)
+    crashes = [task for task in failed if not _NODE_FAULT.search(task.error)]
+    exits = len(crashes) + sum(_DIED_WITH_NODE in task.error for task in failed)
+    if len(crashes) < CRASH_LOOP_ENDS and exits < FULL_HISTORY:
+        return Trouble(None, failed[-1].error)
+    crash = (crashes or failed)[-1]
+    has_run = crash.state != "rejected" and not crash.error.startswith(_START_FAILED)
+    return Trouble(NoteKind.CRASH_LOOPING, crash.error if has_run else f"{NOT_STARTED}: {crash.error}")
 
 
 def _has_outlived(task: Task, failed: Task, wall_s: float) -> bool:

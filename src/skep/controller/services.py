@@ -3,13 +3,15 @@
 import contextlib
 import random
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from skep.controller import service_canary, service_status, service_undo
 from skep.controller.backend import Resolved
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
+from skep.controller.group_images import GroupImages
 from skep.controller.group_readiness import Readiness, is_newer
-from skep.controller.image_digests import is_awaited, is_due, pin_on_swarm, settled_image
+from skep.controller.image_digests import is_awaited, is_due, pin_on_swarm, pinned, settled_image
+from skep.controller.memory_kills import MemoryKills
 from skep.controller.ownership import Owner, OwnerProbes, taken_over
 from skep.controller.revisions import (
     apply_pause,
@@ -21,6 +23,7 @@ from skep.controller.revisions import (
 )
 from skep.controller.service_status import TaskCounts, kind_of
 from skep.controller.service_undo import SERVED_LABEL
+from skep.model.dataclass import dataclass
 from skep.model.engine import Service, Task, hosts_for
 from skep.model.errors import (
     BugError,
@@ -31,6 +34,7 @@ from skep.model.errors import (
     RejectedError,
     UnavailableError,
 )
+from skep.model.images import is_of_tag, same_image
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
@@ -143,6 +147,7 @@ class Workload:
     platforms: the image's platforms, if known.
     accepted_s: the wall time at which the revision was stored.
     last_complete: the revision to restore if this release fails.
+    awaits_image: groups are still copying the image to their machines, so a new tag is not pinned yet.
     """
 
     spec: WorkloadSpec
@@ -159,6 +164,14 @@ class Workload:
     platforms: tuple[str, ...] = ()
     accepted_s: float = 0.0
     last_complete: "Workload | None" = None
+    awaits_image: bool = False
+    group_images: GroupImages | None = None
+    memory_kills: MemoryKills | None = None
+
+    async def image_alias(self) -> str:
+        """Implements image_digests.FindAlias."""
+        images, manager = self.group_images, self.engine
+        return await images.alias_on(self.cluster, self.spec.image, manager) if images and manager else ""
 
     def _rendered_for(self, found: Service, fingerprint: str) -> JsonObject:
         """The desired spec, in the format that the service uses."""
@@ -231,6 +244,8 @@ class ServiceBackend:
         mark_of_login: MarkOfLogin = no_logins,
         owner_probes: OwnerProbes | None = None,
         keep_log: service_canary.KeepLog | None = None,
+        group_images: GroupImages | None = None,
+        memory_kills: MemoryKills | None = None,
     ) -> None:
         """`owner_probes` detects services that another running skep manages."""
         self._surroundings, self._mark_of_login, self._owner_probes = surroundings, mark_of_login, owner_probes
@@ -238,7 +253,7 @@ class ServiceBackend:
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
         self._prepare_stack_service = prepare_stack_service
         self._timers = Timers()
-        self._keep_log = keep_log
+        self._keep_log, self._group_images, self._memory_kills = keep_log, group_images, memory_kills
 
     async def resolve(
         self,
@@ -257,6 +272,9 @@ class ServiceBackend:
         spec = pause_on_failure(spec) if is_automatic(document) else spec
         engine, hold, formed = await self._reach(cluster)
         owner_probes = None if document.removed else self._owner_probes
+        accepted_s = document.history[0].when_s if document.history else 0.0
+        may_wait = not hold and 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S
+        loading = await self._surroundings.pending_image(cluster, spec.image, world) if may_wait else ""
         workload = Workload(
             spec,
             cluster,
@@ -267,7 +285,10 @@ class ServiceBackend:
             gone=engine is None and not static and self._clusters.is_deleted(cluster, self._topology.places(world)),
             formed=formed or static,
             is_asked_anew=document.generation > record.observed_generation,
-            accepted_s=document.history[0].when_s if document.history else 0.0,
+            accepted_s=accepted_s,
+            awaits_image=bool(loading) and not same_image(record.image_spec, spec.image),
+            group_images=self._group_images,
+            memory_kills=self._memory_kills,
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
@@ -277,9 +298,8 @@ class ServiceBackend:
         is_known = document.removed or bool(record.made_in) or (engine is not None and bool(cluster))
         nowhere = "" if is_known else unplaced(cluster, self._topology.names(world))
         hold = prepared.desired.hold or refusal or nowhere or hold or missing
-        if not hold and 0 <= self._clock.wall_s() - workload.accepted_s < NODES_WAIT_S:
-            hold = await self._surroundings.pending_image(cluster, spec.image, world)
-            hold = hold or await self._awaited_nodes(document, record, engine, cluster, world)
+        if not hold and may_wait:
+            hold = loading or await self._awaited_nodes(document, record, engine, cluster, world)
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
         desired = replace(prepared.desired, hold="" if document.removed else hold or moves, refused=bool(refusal))
         desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
@@ -294,8 +314,9 @@ class ServiceBackend:
         is_taken = document.adopt and not record.settled
         if engine is not None and (is_taken or is_due(asked, record, spec.image)):
             record = await _with_live_image(asked, record, spec, workload.owner, engine)
-        record = await pin_on_swarm(asked, record, spec.image, engine)
-        image = record.image or spec.image
+        manager = None if workload.awaits_image else engine
+        record = await pin_on_swarm(asked, record, spec.image, manager, workload.image_alias)
+        image = pinned(record, spec.image)
         formats = () if missing else FORMATS
         workload = replace(
             workload,
@@ -316,7 +337,7 @@ class ServiceBackend:
             return None
         text = settled_spec(document, record) if workload.rendered else None
         spec = spec_of(text) if text else None
-        if not isinstance(spec, WorkloadSpec) or spec.stack or spec.image != record.settled_image_spec:
+        if not isinstance(spec, WorkloadSpec) or spec.stack or not same_image(spec.image, record.settled_image_spec):
             return None
         names, missing = await _names_of(spec, workload.engine)
         if missing:
@@ -417,6 +438,17 @@ class ServiceActuator:
         self.template = ""
 
     async def observe(self, desired: Desired) -> Observed:
+        observed = await self._observe_on_any_manager(desired)
+        return replace(observed, members=tuple([await self._with_advice(member) for member in observed.members]))
+
+    async def _with_advice(self, member: Member) -> Member:
+        workload = self._workload
+        if member.trouble is not NoteKind.IMAGE_PULL_FAILED or workload.group_images is None:
+            return member
+        advice = await workload.group_images.pull_advice(workload.cluster, workload.spec.image)
+        return replace(member, detail=f"{member.detail}; {advice}") if advice else member
+
+    async def _observe_on_any_manager(self, desired: Desired) -> Observed:
         workload = self._workload
         if workload.gone or (workload.engine is None and not workload.formed):
             return Observed()
@@ -473,9 +505,16 @@ class ServiceActuator:
     async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
         """The service without the effects of drains in progress, and its tasks."""
         spec = returned(found.spec, await drained_nodes(engine, found))
-        tasks = service_status.current_run(found, await engine.tasks({"service": [found.id]}))
+        tasks = await self._explained(
+            engine, service_status.current_run(found, await engine.tasks({"service": [found.id]}))
+        )
         state = service_status.update_state(self._workload.spec, found, tasks)
         return replace(found, spec=spec, update_state=state), tasks
+
+    async def _explained(self, engine: Engine, tasks: Sequence[Task]) -> Sequence[Task]:
+        workload = self._workload
+        kills, limited = workload.memory_kills, bool(workload.spec.resources.limit_memory_bytes)
+        return await kills.explained(workload.cluster, engine, tasks, limited=limited) if kills else tasks
 
     async def _needs_undo(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
         """Whether the release failed and can be undone. A paused rollback stays: neither version is known to work."""
@@ -662,7 +701,7 @@ class ServiceActuator:
             await self._remove_canary(engine)
             await engine.create_service(service_canary.spec_of(spec))
         tasks = await engine.tasks({"service": [self._canary.id]}) if self._canary else ()
-        for task in tasks:
+        for task in await self._explained(engine, tasks):
             if (error := service_canary.verdict(workload.spec, task, recreates=recreates)) is not None:
                 await self._read_canary_log([task] if error else [])
                 return error
@@ -714,7 +753,8 @@ class ServiceActuator:
         is_stalled = service_undo.is_stalled(found, tasks)
         is_unfit = is_stalled or service_undo.is_failing(found, tasks) or self._fails_to_start(found, tasks)
         if UNDONE_LABEL not in found.labels and is_unfit and (before := await self._undo_target(engine, found, tasks)):
-            counted = service_status.counted(self._workload.spec, found, tasks, (), self._clock.wall_s())
+            explained = await self._explained(engine, tasks)
+            counted = service_status.counted(self._workload.spec, found, explained, (), self._clock.wall_s())
             why, stops_first = (
                 counted.trouble.text or found.update_message,
                 not service_undo.serves_in_part(found, tasks),
@@ -808,10 +848,9 @@ async def _with_live_image(
         return record
     live, held = service_spec.image_of(left.spec), await manager.image(spec.image)
     id = live if held and held.id == live else ""
-    is_of_tag = bool(id) or live.partition("@")[0] == spec.image
     return (
         replace(record, image=live, image_spec=spec.image, image_id=id, resolved=document.resolve, platforms=())
-        if is_of_tag
+        if id or is_of_tag(live, spec.image)
         else record
     )
 

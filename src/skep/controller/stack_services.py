@@ -4,15 +4,15 @@ Unlike other workloads, they get no canary and no defaults, and skep does not un
 file's `update_config`.
 """
 
-import asyncio
 import random
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
+from functools import partial
 
 from skep.controller import service_status, service_undo
 from skep.controller.clusters import ClusterRegistry
-from skep.controller.image_digests import is_awaited, is_due, registry_timeout_s
+from skep.controller.group_images import GroupImages
+from skep.controller.image_digests import FindAlias, is_awaited, is_due, pinned
 from skep.controller.repository import SpecCatalog
 from skep.controller.service_status import TaskCounts
 from skep.controller.services import (
@@ -29,8 +29,10 @@ from skep.controller.services import (
     without_drains,
 )
 from skep.controller.stacks.history import stack_of
+from skep.model.dataclass import dataclass
 from skep.model.engine import PinnedImage, Service, Task
 from skep.model.errors import NotReadyError, RecreateRequiredError
+from skep.model.images import is_of_tag, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.service_drain import halts_on_failure, is_updating, leaving
@@ -82,41 +84,62 @@ RECENT_IMAGE_S = 300.0
 class RecentImages:
     """The images that recent plans chose. Registries limit requests, and an editor asks for a plan after every edit."""
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, clock: Clock, group_images: GroupImages) -> None:
+        self._clock, self._group_images = clock, group_images
         self._chosen: dict[object, tuple[float, PinnedImage]] = {}
 
     async def choose(
-        self, manager: Engine, spec: WorkloadSpec, live: Service, *, resolve: bool, login: str | None, reuse: bool
+        self,
+        cluster: str,
+        manager: Engine,
+        spec: WorkloadSpec,
+        live: Service,
+        *,
+        resolve: bool,
+        login: str | None,
+        reuse: bool,
     ) -> PinnedImage:
         """Like `choose_image`. With `reuse`, repeats a recent choice if the service has not changed since."""
         now_s, origin = self._clock.monotonic_s(), origin_of(spec)
         key = (live.id, live.version, image_of(origin.body), origin.resolve_image, resolve)
         self._chosen = {one: entry for one, entry in self._chosen.items() if now_s - entry[0] < RECENT_IMAGE_S}
         if not reuse or key not in self._chosen:
-            image = await choose_image(manager, spec, live, resolve=resolve, login=login)
+            find_alias = partial(self._group_images.alias_on, cluster, spec.image, manager)
+            image = await choose_image(manager, spec, live, find_alias, resolve=resolve, login=login)
             self._chosen[key] = (now_s, image)
         return self._chosen[key][1]
 
 
 async def choose_image(
-    manager: Engine, spec: WorkloadSpec, live: Service | None, *, resolve: bool, login: str | None = None
+    manager: Engine,
+    spec: WorkloadSpec,
+    live: Service | None,
+    find_alias: FindAlias,
+    *,
+    resolve: bool,
+    login: str | None = None,
 ) -> PinnedImage:
     """The image to deploy. The running one stays, unless the file names another one or `resolve` is set.
 
-    If the registry does not respond, a running digest of the tag stays too.
+    If the registry does not respond, a running digest of the tag stays too. No registry is asked about an image that
+    this host has copied to all nodes, unless one has provided it before.
     """
     origin = origin_of(spec)
     tag = image_of(origin.body)
     running = stack_service.running_image(live.spec, origin.body) if live else None
     if running and not resolve:
         return running
+    stays = running if running and is_of_tag(running.reference, tag) else None
     if resolve or origin.resolve_image != "never":
-        with suppress(TimeoutError):
-            async with asyncio.timeout(registry_timeout_s(await manager.image(tag))):
-                if pinned := await manager.pin_image(tag, login):
-                    return pinned
-    return running if running and tag in (running.reference, running.reference.partition("@")[0]) else PinnedImage(tag)
+        if not (stays and "@" in stays.reference) and (alias := await find_alias()):
+            return stays or PinnedImage(alias)
+        if told := await manager.pin_image(tag, login):
+            return (
+                replace(told, reference=stays.reference)
+                if stays and same_image(stays.reference, told.reference)
+                else told
+            )
+    return stays or PinnedImage(tag)
 
 
 # --- Desired state
@@ -164,7 +187,7 @@ class StackServices:
         """Implements services.Prepare."""
         spec, engine = workload.spec, workload.engine
         record = await self._pin(document, _with_ownership(record), workload)
-        image = PinnedImage(record.image or spec.image, record.platforms)
+        image = PinnedImage(pinned(record, spec.image), record.platforms)
         service = stack_service.desired_spec(spec, image)
         names, missing = await look_up_names(engine, *stack_service.references(service))
         fingerprint = service_spec.fingerprint(service, self.secrets.keyed_hash)
@@ -222,8 +245,10 @@ class StackServices:
         if not is_due(document, record, spec.image) and (is_rollback or not takes_over):
             return record
         live = await service_named(engine, spec.name)
-        resolve = record.claimed and is_awaited(document, record)
-        image = await choose_image(engine, spec, live, resolve=resolve, login=self.client_logins.of(spec))
+        if workload.awaits_image and not (live and stack_service.running_image(live.spec, origin_of(spec).body)):
+            return record
+        resolve, login = record.claimed and is_awaited(document, record), self.client_logins.of(spec)
+        image = await choose_image(engine, spec, live, workload.image_alias, resolve=resolve, login=login)
         return replace(
             record, image=image.reference, platforms=image.platforms, image_spec=spec.image, resolved=document.resolve
         )

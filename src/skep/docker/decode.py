@@ -280,8 +280,13 @@ def read_pinned(image: str, answer: ManifestAnswer) -> PinnedImage:
 
 
 def read_image(answer: ImageDetails) -> Image:
-    """An image, without the `<none>` digest that a locally built image may have."""
-    return Image(answer.id, tuple(digest for digest in answer.repo_digests or [] if not digest.startswith("<none>")))
+    """An image, without the `<none>` digest that a locally built image may have.
+
+    Only in the containerd image store is an image's ID also its digest.
+    """
+    digests = tuple(digest for digest in answer.repo_digests or [] if not digest.startswith("<none>"))
+    is_containerd = any(digest.endswith(f"@{answer.id}") for digest in digests)
+    return Image(answer.id, unconfirmed=digests) if is_containerd else Image(answer.id, digests)
 
 
 class ImageAnswer(Struct, rename="pascal"):
@@ -345,7 +350,7 @@ class Progress(Struct):
     @property
     def failure(self) -> str:
         """The error message, or empty. Falls back to `errorDetail`, because `error` is deprecated."""
-        return self.error or (self.detail.message if self.detail else "")
+        return self.error or ((self.detail.message or "no reason given") if self.detail else "")
 
 
 def unix_s(text: str) -> float:
@@ -473,6 +478,7 @@ class _HealthAnswer(Struct, rename="pascal"):
 class _StateAnswer(Struct, rename="pascal"):
     status: str = ""
     exit_code: int = 0
+    oom_killed: bool = field(name="OOMKilled", default=False)
     health: _HealthAnswer | None = None
 
 
@@ -524,6 +530,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
         ports=_published(_bound(answer.network_settings.ports or {})),
         node=answer.node.name,
         image_id=answer.image,
+        oom_killed=state.oom_killed if state.status in ("exited", "dead") else None,
     )
 
 

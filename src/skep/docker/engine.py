@@ -63,6 +63,7 @@ from skep.model.engine import (
 )
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.exec import ExecRequest
+from skep.model.images import registry_host
 from skep.model.json import Json, JsonObject
 from skep.model.state import Role
 from skep.ports import DataVolumes
@@ -70,6 +71,11 @@ from skep.ports import DataVolumes
 # --- Images
 
 MANIFESTS_MAX = 100
+
+HELD_PATIENCE_S = 5.0
+"""Registry timeout for an image that may have been built or loaded locally. Without DNS, the engine waits 20 s."""
+SILENCE_S = 300.0
+"""For so long after a timeout, that registry is not asked about such images."""
 
 
 def split_reference(image: str) -> tuple[str, str]:
@@ -90,6 +96,7 @@ class ImageCalls:
 
     _platforms: Mapping[str, Sequence[str]] = MappingProxyType({})
     """Caches the platforms of recently resolved images, to save a second registry request."""
+    _silent_until_s: Mapping[str, float] = MappingProxyType({})
 
     def __init__(self, connection: Connection) -> None:
         self._http = connection
@@ -129,7 +136,7 @@ class ImageCalls:
         with suppress(NotFoundError):
             what, path = f"inspect image {image}", f"images/{quote(image)}/json"
             held = await self._http.read(what, path, decode.ImageDetails)
-            if not decode.read_image(held).digests:
+            if "@" not in image and not decode.read_image(held).digests:
                 return [one] if (one := platform(held.os, held.architecture)) else []
         try:
             return decode.read_platforms(await self._manifest(image))
@@ -137,6 +144,23 @@ class ImageCalls:
             return []
 
     async def _manifest(self, image: str, login: str | None = None) -> decode.ManifestAnswer:
+        """Ask the image's registry. An image that runs without a registry does not wait long for a silent one."""
+        held, registry = None, registry_host(image)
+        with suppress(SkepError):
+            held = await self.image(image)
+        if held is None or held.digests:
+            return await self._ask_registry(image, login)
+        if time.monotonic() >= self._silent_until_s.get(registry, 0.0):
+            try:
+                async with asyncio.timeout(HELD_PATIENCE_S):
+                    return await self._ask_registry(image, login)
+            except (TimeoutError, SkepError) as error:
+                if isinstance(error, SkepError) and "timeout" not in str(error).lower():
+                    raise
+            self._silent_until_s = {**self._silent_until_s, registry: time.monotonic() + SILENCE_S}
+        raise UnavailableError(f"registry {registry} does not respond to {self._http.endpoint}")
+
+    async def _ask_registry(self, image: str, login: str | None) -> decode.ManifestAnswer:
         what, auth = f"ask a registry for {image}", login or (await self._http.credentials(image)).header
         return await self._http.read(what, f"distribution/{image}/json", decode.ManifestAnswer, registry_auth=auth)
 
@@ -164,6 +188,10 @@ class ImageCalls:
                 f"could not import image {image} on {self._http.endpoint}: the engine returned no ID"
             )
         return id
+
+    async def tag_image(self, image: str, name: str) -> None:
+        query = list(zip(("repo", "tag"), split_reference(name), strict=True))
+        await self._http.act(f"tag image {image}", "POST", f"images/{quote(image)}/tag", query)
 
     async def pull_image(self, image: str, *, timeout_s: float) -> bool:
         try:

@@ -7,12 +7,13 @@ import re
 import shutil
 import subprocess
 import tarfile
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import NoImageError, NotFoundError, RejectedError
+from skep.model.images import normal
 from skep.ports import Engine
 
 # --- File system of an image (blocking I/O)
@@ -192,16 +193,39 @@ class NodeImages:
         Raises NotFoundError if `wanted` cannot be pulled, and RejectedError if the build lacks programs.
         """
         async with self._lock:
-            held = (await self._engine.image_ids()).keys()
             if wanted:
-                return await self._named(wanted, held)
-            if REGISTRY_IMAGE in held or await self._pulled():
+                return await self._named(wanted)
+            held = await self._engine.image_ids()
+            if REGISTRY_IMAGE in held:
                 return REGISTRY_IMAGE
-            return await self._built(held)
+            name = built_name((await self._engine.info()).version)
+            if name in held or await self._built_first(name):
+                return name
+            if await self._pulled():
+                return REGISTRY_IMAGE
+            await self._build(name)
+            return name
 
-    async def _named(self, wanted: str, held: Collection[str]) -> str:
+    async def _built_first(self, name: str) -> bool:
+        """Build the image, unless the registry offers its own meanwhile. A silent registry thus costs no time."""
+        build = asyncio.create_task(self._build(name))
+        offer = asyncio.create_task(self._engine.resolve_digest(REGISTRY_IMAGE))
+        try:
+            await asyncio.wait([build, offer], return_when=asyncio.FIRST_COMPLETED)
+            if offer.done() and offer.result():
+                return False
+            await build
+        except RejectedError:
+            return False  # this host lacks programs, so the registry gets its full time
+        finally:
+            build.cancel()
+            offer.cancel()
+            await asyncio.gather(build, offer, return_exceptions=True)
+        return True
+
+    async def _named(self, wanted: str) -> str:
         """The pull timeout does not apply to an explicitly named image."""
-        if wanted not in held:
+        if await self._engine.image(wanted) is None:
             try:
                 await self._engine.fetch_image(wanted)
             except NoImageError as error:
@@ -216,16 +240,13 @@ class NodeImages:
             self._pull_failed = not await self._engine.pull_image(REGISTRY_IMAGE, timeout_s=self._pull_timeout_s)
         return not self._pull_failed
 
-    async def _built(self, held: Collection[str]) -> str:
-        name = built_name((await self._engine.info()).version)
-        if name not in held:
-            await _import(self._engine, name, node_entries, [f"ENV PATH={SEARCH}", "LABEL skep.image=node"])
-        return name
+    async def _build(self, name: str) -> None:
+        await _import(self._engine, name, node_entries, [f"ENV PATH={SEARCH}", "LABEL skep.image=node"])
 
 
 async def build_example_image(engine: Engine, name: str = EXAMPLE_IMAGE) -> str:
     """Builds a busybox image that serves `hello from HOSTNAME` on port 8080, unless it exists."""
-    if name not in await engine.image_ids():
+    if normal(name) not in await engine.image_ids():
         command = f'CMD ["sh", "-c", {_quoted(EXAMPLE_SCRIPT)}]'
         await _import(engine, name, example_entries, [command, "EXPOSE 8080", "LABEL skep.image=example"])
     return name

@@ -1,9 +1,10 @@
 """Docker Engine objects, clusters and platforms. Field names follow the Engine API."""
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 
+from skep.model.dataclass import dataclass
 from skep.model.json import JsonObject
 
 
@@ -167,6 +168,7 @@ class Container:
     ports: (published, target, protocol).
     node: its engine in a classic Swarm, otherwise empty.
     image, image_id: the image's name and ID at creation.
+    oom_killed: the kernel killed it for lack of memory. None in a list, which does not tell.
     """
 
     id: str
@@ -182,14 +184,23 @@ class Container:
     ports: tuple[tuple[int, int, str], ...] = ()
     node: str = ""
     image_id: str = ""
+    oom_killed: bool | None = None
+
+
+KILLED_CODE = 137
+"""The exit code after SIGKILL."""
 
 
 @dataclass(frozen=True, slots=True)
 class Image:
-    """An image on an engine. `digests` are `name@sha256:…`; a local-only image has none."""
+    """An image on an engine. `digests` are `name@sha256:…` from a registry; a local-only image has none.
+
+    `unconfirmed` are the digests of the containerd image store, which also gives one to built and loaded images.
+    """
 
     id: str
     digests: tuple[str, ...] = ()
+    unconfirmed: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

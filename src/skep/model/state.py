@@ -4,10 +4,10 @@ Records are stored under their field names, so renaming a field breaks existing 
 """
 
 import math
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal
 
+from skep.model.dataclass import dataclass
 from skep.model.nodes import MachineNode
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.spec import Key
@@ -136,6 +136,7 @@ class Observed:
     beside: a message about unmanaged containers that have the object's name, if any.
     heard_s: how long skep has been observing the object, ignoring short outages.
     deployed_elsewhere: a message if another tool has taken over a stack's service.
+    images_missing: a message if some `Images` of a group cannot be copied to its machines.
     """
 
     members: tuple[Member, ...] = ()
@@ -147,6 +148,7 @@ class Observed:
     beside: str = ""
     heard_s: float = math.inf
     deployed_elsewhere: str = ""
+    images_missing: str = ""
 
     @property
     def complete(self) -> bool:
@@ -385,6 +387,7 @@ class ConditionType(StrEnum):
     UNPLACEABLE = "Unplaceable"
     PARTITION_SUSPECTED = "PartitionSuspected"
     IMAGE_PULL_FAILED = "ImagePullFailed"
+    IMAGE_MISSING = "ImageMissing"
     ROLLED_BACK = "RolledBack"
     """skep rolled back a failed rollout. Lasts until the next change of the spec (W47)."""
     UNREACHABLE = "Unreachable"

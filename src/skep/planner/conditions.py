@@ -144,6 +144,8 @@ def conditions(
         stated.append(Condition(ConditionType.UNREACHABLE, True, ConditionType.UNREACHABLE.value, told))
     if observed.beside and not desired.removed:
         stated.append(Condition(ConditionType.UNOWNED, True, "LeftAlone", observed.beside))
+    if observed.images_missing:
+        stated.append(Condition(ConditionType.IMAGE_MISSING, True, "ImageMissing", observed.images_missing))
     if desired.undone:
         stated.append(Condition(ConditionType.ROLLED_BACK, True, "RollFailed", desired.undone))
     since = {c.type: (c.status, c.since_s) for c in before}

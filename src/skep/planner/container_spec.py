@@ -440,10 +440,14 @@ def health_of(container: Container) -> Health:
 _HEALTHS = {"": Health.HEALTHY, "healthy": Health.HEALTHY, "unhealthy": Health.UNHEALTHY}
 
 
+OUT_OF_MEMORY = "killed because it ran out of memory"
+
+
 def detail_of(container: Container) -> str:
     """Extra status for users, such as `exited with code 137`; may be empty."""
     if life_of(container) is Life.DEAD:
-        return f"exited with code {container.exit_code}" if container.exit_code is not None else "exited"
+        exited = f"exited with code {container.exit_code}" if container.exit_code is not None else "exited"
+        return f"{exited}: {OUT_OF_MEMORY}" if container.oom_killed and container.exit_code else exited
     return container.state if container.state in ("paused", "restarting") else ""
 
 

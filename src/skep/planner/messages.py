@@ -2,9 +2,9 @@
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
+from skep.model.dataclass import dataclass
 from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import ConditionType, Entry, Failure, Phase, Record
@@ -60,6 +60,9 @@ REMOVING = "Removing"
 
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
 """The reason of the Progressing condition after another tool has deployed a stack's service."""
+
+NOT_STARTED = "container cannot be started"
+"""Begins the error of a crash loop in which no program ran, so that there is no output to read."""
 
 _TOO_FEW = "the group is below its desired size"
 """Reason.MISSING for a machine without a logical ID."""
@@ -164,6 +167,8 @@ def explain_note(note: Note, name: str = "", stack: str = "") -> str:
     """Describe a note. `name` is the workload's name, which prefixes replica numbers: `web.2`."""
     if note.kind is NoteKind.IMAGE_PULL_FAILED and note.detail.startswith("could not"):
         return of_source(note.subject, note.detail)
+    if note.kind is NoteKind.CRASH_LOOPING and note.detail.startswith(NOT_STARTED):
+        return note.detail
     subject = f"{name}.{note.subject}" if name and note.subject and note.kind in _OF_NUMBERS else note.subject
     text = _STACK_RELEASE_FAILED if stack and note.kind is NoteKind.REVISION_FAILED else _NOTES[note.kind]
     return ": ".join(part for part in (subject, text, note.detail) if part)

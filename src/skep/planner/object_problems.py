@@ -7,14 +7,17 @@ report.
 
 import math
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from skep.model.dataclass import dataclass
 from skep.model.overview import Attention, ProblemView
 from skep.model.plan import Note
 from skep.model.spec import Kind
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
+from skep.planner.container_spec import OUT_OF_MEMORY
 from skep.planner.members import LASTING_MAX_S
+from skep.planner.messages import NOT_STARTED
 
 AT_ONCE, NEVER = 0.0, math.inf
 RETRYING_S = 60.0
@@ -168,6 +171,14 @@ _CRASHING_RELEASE = Rule(
 )
 """Replaces the rule for CrashLooping if the newest release is the likely cause."""
 
+_CRASH_CAUSES = {
+    NOT_STARTED: Rule(AT_ONCE, "containers cannot be started", "Fix the error in the spec or on the nodes."),
+    OUT_OF_MEMORY: Rule(
+        AT_ONCE, "containers run out of memory", "Raise Resources.Limits.Memory, or free memory on the nodes."
+    ),
+}
+"""Replace the rule for CrashLooping if its error has this text. The containers' output does not explain these."""
+
 SIDE_RULES = {
     "Paused": Rule(
         NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
@@ -183,6 +194,9 @@ SIDE_RULES = {
         next="",
     ),
     "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
+    "ImageMissing": Rule(
+        AT_ONCE, "an image cannot be copied to its machines", "Provide the image, or correct Images.", next=""
+    ),
 }
 """Problems that even a ready object can have. Their IDs end with the reason."""
 
@@ -233,11 +247,16 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
 
 def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
     """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
-    if reason == "CrashLooping" and (release := facts.release):
-        after_s = stated[reason].since_s - release.at_s
-        if 0 <= after_s < (WAITING_S if release.complete else NEVER):
+    if reason != "CrashLooping":
+        return RULES[reason]
+    release, loop = facts.release, stated[reason]
+    known = next((rule for text, rule in _CRASH_CAUSES.items() if text in loop.message), None)
+    if release and 0 <= loop.since_s - release.at_s < (WAITING_S if release.complete else NEVER):
+        if known is None:
             return _CRASHING_RELEASE
-    return RULES[reason]
+        cause = f"{known.cause} since the release of generation {{release}}"
+        return replace(_CRASHING_RELEASE, cause=cause, advice=f"{known.advice} To undo the release, roll back.")
+    return known or RULES[reason]
 
 
 def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:
@@ -248,7 +267,7 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
     if "Orphaned" in stated:
         orphaned = _problem(facts, "Orphaned", SIDE_RULES["Orphaned"], stated["Orphaned"])
         yield replace(orphaned, attention=Attention.ON_PURPOSE)
-    for reason in ("RollFailed", "RemovedElsewhere", "LeftAlone"):
+    for reason in ("RollFailed", "RemovedElsewhere", "LeftAlone", "ImageMissing"):
         if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
 

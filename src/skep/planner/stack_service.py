@@ -6,10 +6,12 @@ meaning, and the parts of a live spec that mean the same as the stack file are s
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from skep.model.dataclass import dataclass
 from skep.model.engine import Node, PinnedImage, Service
 from skep.model.errors import BugError
+from skep.model.images import is_of_tag, unaliased
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.service_drain import nodes_left, returned
 from skep.model.spec import WorkloadSpec
@@ -72,7 +74,7 @@ def running_image(live: JsonObject, body: JsonObject) -> PinnedImage | None:
     """The image of the live service, or None if the stack file now names another one."""
     written = value_at(body, "Labels", IMAGE_LABEL)
     is_unchanged = written is not None and value_at(live, "Labels", IMAGE_LABEL) == written
-    if not is_unchanged and image_of(live).partition("@")[0] != image_of(body):
+    if not is_unchanged and not is_of_tag(image_of(live), image_of(body)):
         return None
     return live_image(live)
 
@@ -123,7 +125,7 @@ def _with_names(service: JsonObject, network_names: Mapping[str, str]) -> JsonOb
 def body_of(live: JsonObject, networks: Mapping[str, str]) -> JsonObject:
     """A live spec in the form of a stack's service: with names, and without a digest. `networks` are IDs by name."""
     body = _with_names(live, {id: name for name, id in networks.items()})
-    return _with_value(body, (*_CONTAINER, "Image"), image_of(live).partition("@")[0])
+    return _with_value(body, (*_CONTAINER, "Image"), unaliased(image_of(live)).partition("@")[0])
 
 
 def _with_references(service: JsonObject, networks: Mapping[str, str], configs: Mapping[str, str]) -> JsonObject:
@@ -334,4 +336,5 @@ def _field_view(one: Difference) -> FieldView:
     change = "added" if one.old is None else "removed" if one.new is None else "changed"
     if one.name.startswith("Env."):
         return FieldView(one.name, change, secret=True)
-    return FieldView(one.name, change, _text(one.old), _text(one.new))
+    old, new = _text(one.old), _text(one.new)
+    return FieldView(one.name, change, *((unaliased(old), unaliased(new)) if one.name == "Image" else (old, new)))

@@ -11,6 +11,7 @@ from skep.controller.replica_views import Now, outlook_of
 from skep.controller.services import ServiceActuator
 from skep.controller.workloads import NowhereActuator
 from skep.model.engine import Task
+from skep.model.images import same_image
 from skep.model.overview import (
     Attention,
     GroupSummary,
@@ -88,7 +89,7 @@ def summarise(
 
 def _service(state: ObjectState, spec: WorkloadSpec, replicas: Sequence[ReplicaSummary]) -> ServiceSummary:
     view, previous = state.view, state.record.settled_image_spec
-    has_old = previous != view.image and any(replica.state is ReplicaState.OLD for replica in replicas)
+    has_old = not same_image(previous, view.image) and any(replica.state is ReplicaState.OLD for replica in replicas)
     return ServiceSummary(
         id=view.name,
         cluster=view.cluster,

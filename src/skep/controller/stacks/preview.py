@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from skep.controller.admission import ReadRecord
 from skep.controller.preview import EffectPredictor, of_found
@@ -14,6 +14,7 @@ from skep.controller.revisions import fields, is_secret
 from skep.controller.stack_services import ClientLogins, RecentImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
+from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Node, PinnedImage, Service, Task
 from skep.model.errors import NotFoundError, SkepError
 from skep.model.spec import WorkloadSpec
@@ -87,7 +88,13 @@ class ServicePreview:
             image = PinnedImage(pin.image, pin.platforms)
         else:
             image = await self.images.choose(
-                swarm.manager, spec, live, resolve=resolve, login=self.client_logins.of(spec), reuse=self.reuse_images
+                survey.cluster.name,
+                swarm.manager,
+                spec,
+                live,
+                resolve=resolve,
+                login=self.client_logins.of(spec),
+                reuse=self.reuse_images,
             )
 
         def compare(service: Service, nodes: Sequence[Node]) -> ServiceChange:

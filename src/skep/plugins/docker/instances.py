@@ -9,6 +9,7 @@ from pathlib import Path
 
 from skep.model.engine import Container
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
+from skep.model.images import alias, normal
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
@@ -33,26 +34,10 @@ from skep.ports import Clock, Engine, Engines
 # --- Copying images from the host to machines
 
 
-def tagged(image: str) -> str:
-    """Add `:latest` to a reference without a tag, as engines do."""
-    return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
-
-
 def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[str, str]) -> list[str]:
     """Return the host's images that are missing or different on the machine."""
-    names = {image: tagged(image) for image in wanted}
+    names = {image: normal(image) for image in wanted}
     return [image for image, name in names.items() if name in host and machine.get(name) != host[name]]
-
-
-def check_present(images: Sequence[str], host: Mapping[str, str]) -> None:
-    """Raise RejectedError if the host's engine lacks any of the images."""
-    if missing := [image for image in images if tagged(image) not in host]:
-        raise RejectedError(f"this host's engine has no image {', '.join(missing)}: pull or build it there first")
-
-
-async def copy_images(source: Engine, target: Engine, images: Sequence[str]) -> None:
-    """Stream images from one engine to another. Only an idle transfer times out."""
-    await target.load_images(source.save_images([tagged(image) for image in images]))
 
 
 # --- Plugin
@@ -112,6 +97,7 @@ class DockerInstances:
         self._containers = Containers(engine, engines, controller, state_dir, clock, self._endpoints)
         self._booting: set[str] = set()
         self._loaded: dict[tuple[str, str], tuple[str, str]] = {}
+        self._aliases: set[str] = set()
         self._scripts: dict[str, str] = {}
         """Init scripts of machines that have not run theirs yet, to keep their secrets out of errors."""
 
@@ -319,17 +305,37 @@ class DockerInstances:
 
     async def outdated_images(self, instance: str, images: Sequence[str]) -> Sequence[str]:
         host, held = await self._engine.image_ids(), await self._endpoints.inner(instance).image_ids()
+        stale = self._stale(instance, images, host, held)
         return [
-            image
-            for image in outdated(images, host, held)
-            if self._loaded.get((instance, image)) != _ids(image, host, held)
+            image for image in images if image in stale or (normal(image) in host and self._lacks_alias(image, held))
         ]
 
-    async def load_images(self, instance: str, images: Sequence[str]) -> None:
+    def _lacks_alias(self, image: str, held: Mapping[str, str]) -> bool:
+        """Once any machine has an image's alias, all need it. Until then, those of skep 0.1.0 are left alone."""
+        name = alias(image)
+        if name in held:
+            self._aliases.add(name)
+        return name in self._aliases and held.get(name) != held.get(normal(image))
+
+    def _stale(
+        self, instance: str, images: Sequence[str], host: Mapping[str, str], held: Mapping[str, str]
+    ) -> list[str]:
+        different = outdated(images, host, held)
+        return [image for image in different if self._loaded.get((instance, image)) != _ids(image, host, held)]
+
+    async def absent_images(self, images: Sequence[str]) -> Sequence[str]:
         host = await self._engine.image_ids()
-        check_present(images, host)
-        inner = self._endpoints.inner(instance)
-        await copy_images(self._engine, inner, images)
+        return [image for image in images if normal(image) not in host]
+
+    async def load_images(self, instance: str, images: Sequence[str]) -> None:
+        if absent := await self.absent_images(images):
+            raise RejectedError(f"this host's engine has no image {', '.join(absent)}: pull or build it there first")
+        host, inner = await self._engine.image_ids(), self._endpoints.inner(instance)
+        if stale := self._stale(instance, images, host, await inner.image_ids()):
+            await inner.load_images(self._engine.save_images([normal(image) for image in stale]))
+        for image in filter(alias, images):
+            await inner.tag_image(normal(image), alias(image))
+            self._aliases.add(alias(image))
         held = await inner.image_ids()
         # Different image stores give one image different IDs. Remember the pair as equal.
         self._loaded.update({(instance, image): _ids(image, host, held) for image in images})
@@ -364,4 +370,4 @@ def _stopped_detail(container: Container | None) -> str:
 
 
 def _ids(image: str, host: Mapping[str, str], held: Mapping[str, str]) -> tuple[str, str]:
-    return host.get(tagged(image), ""), held.get(tagged(image), "")
+    return host.get(normal(image), ""), held.get(normal(image), "")

@@ -2,6 +2,7 @@
 
 import re
 
+from skep.model.images import normal
 from skep.model.json import Json, JsonObject
 from skep.model.stack import IMAGE_LABEL, Dependency, StackService
 from skep.specs.compose import deploy
@@ -41,8 +42,6 @@ _HEALTHCHECK = {
 _DNS = {"dns": "Nameservers", "dns_search": "Search", "dns_opt": "Options"}
 _LOGGING = {"driver": "Name", "options": "Options"}
 _BUILT_IN_NETWORK = re.compile(r"default|bridge|host|none|container:.*")
-_DEFAULT_REGISTRY = re.compile(r"^(?:(?:index\.)?docker\.io/)?(?:library/(?=[^/]+$))?")
-_IMAGE_ID = re.compile(r"[0-9a-f]{64}")
 
 
 def stack_service(
@@ -122,8 +121,7 @@ def _image(service: Section, report: Report) -> str:
     place = service.at("image")
     if message := image_fault(service["image"]):
         report.error(place, message + ("; check the variables in it" if place.template else ""))
-    image = _DEFAULT_REGISTRY.sub("", service["image"], count=1)
-    return image if ":" in image.rpartition("/")[2] or _IMAGE_ID.fullmatch(image) else f"{image}:latest"
+    return normal(service["image"])
 
 
 def _healthcheck(check: Section | None, report: Report) -> Json:

@@ -70,7 +70,7 @@ export interface Condition {
   sinceSeconds: number;
 }
 
-export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "RolledBack" | "Unreachable" | "Unowned" | "Complete" | "Drifted";
+export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "RolledBack" | "Unreachable" | "Unowned" | "Complete" | "Drifted";
 
 export interface DeleteBody {
   files: Array<FileBody>;

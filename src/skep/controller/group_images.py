@@ -1,0 +1,54 @@
+"""Tells a service whether the groups of its cluster copy its image from this host to their machines."""
+
+from contextlib import suppress
+
+from skep.controller.clusters import Topology
+from skep.controller.repository import SpecCatalog
+from skep.model.errors import SkepError
+from skep.model.images import alias, same_image
+from skep.model.spec import GroupSpec, Kind
+from skep.ports import Engine, HoldsImages, Plugins, can
+from skep.store.documents import spec_of
+
+
+def lists(group: GroupSpec, image: str) -> bool:
+    """Whether `Images` has the image, in any spelling."""
+    return any(same_image(listed, image) for listed in group.images)
+
+
+class GroupImages:
+    """Reads `Images` of the stored groups."""
+
+    def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins) -> None:
+        self._catalog, self._topology, self._plugins = catalog, topology, plugins
+
+    async def alias_on(self, cluster: str, image: str, manager: Engine) -> str:
+        """The image's alias, if every node gets the image from this host and it is not known to be in a registry."""
+        groups, name = await self._groups(cluster), alias(image)
+        if not name or not groups or not all(lists(group, image) and self._copier(group) for group in groups):
+            return ""
+        held = await manager.image(image)
+        return name if held and not held.digests and await manager.image(name) else ""
+
+    async def pull_advice(self, cluster: str, image: str) -> str:
+        """Advice for a failed pull, if this host has the image and some groups could copy it."""
+        others = [(group, self._copier(group)) for group in await self._groups(cluster) if not lists(group, image)]
+        able = [(group, copier) for group, copier in others if copier]
+        with suppress(SkepError):
+            if able and not await able[0][1].absent_images([image]):
+                names = ", ".join(str(group.key) for group, _ in able)
+                return f"this host has the image: to copy it to the machines, add it to Images of {names}"
+        return ""
+
+    async def _groups(self, cluster: str) -> list[GroupSpec]:
+        documents = await self._catalog.list(Kind.GROUP)
+        here = {place.key for place in self._topology.places(documents) if place.cluster == cluster}
+        specs = (spec_of(d.spec) for d in documents if d.key in here and not (d.removed or d.fault))
+        return [spec for spec in specs if isinstance(spec, GroupSpec)]
+
+    def _copier(self, group: GroupSpec) -> HoldsImages | None:
+        try:
+            plugin = self._plugins.instance(group.instance.plugin)
+        except SkepError:
+            return None
+        return plugin if can(plugin, HoldsImages) else None

@@ -1,0 +1,62 @@
+"""Image references: their normal form, and the alias under which machines hold images copied from skep's host."""
+
+import re
+
+HUB = "docker.io"
+
+ALIAS_PREFIX = "127.0.0.1:0/"
+"""A Swarm node pulls before each task, even if it has the image. Nothing can listen on port 0, so this pull fails at
+once, without a name look-up or any network traffic."""
+
+_PORT = "__"
+"""Replaces the colon before a registry's port in an alias. Host names contain no underscore."""
+
+_NAME_MAX = 255
+_HUB_PREFIX = re.compile(r"^(?:(?:index\.)?docker\.io/)?(?:library/(?=[^/]+$))?")
+_ID = re.compile(r"(?:sha256:)?[0-9a-f]{64}")
+_PLAIN_HOST = re.compile(r"[a-z0-9.-]+(?::[0-9]+)?")
+
+
+def normal(image: str) -> str:
+    """The form in which engines list an image: `docker.io/library/nginx` becomes `nginx:latest`."""
+    image = _HUB_PREFIX.sub("", unaliased(image), count=1)
+    return image if not image or ":" in image.rpartition("/")[2] or _ID.fullmatch(image) else f"{image}:latest"
+
+
+def same_image(one: str, other: str) -> bool:
+    """Whether two references differ at most in their spelling."""
+    return one == other or normal(one) == normal(other)
+
+
+def is_of_tag(reference: str, image: str) -> bool:
+    """Whether `reference` is `image`, or `image` pinned to a digest."""
+    return same_image(reference, image) or same_image(reference.partition("@")[0], image)
+
+
+def repository(image: str) -> str:
+    """The normal name without tag and digest. A colon before the last slash is a registry's port."""
+    head, slash, last = normal(image).partition("@")[0].rpartition("/")
+    return head + slash + last.partition(":")[0]
+
+
+def registry_host(image: str) -> str:
+    """The host of an image's registry, with its port."""
+    first, slash, _ = normal(image).partition("/")
+    return first if slash and ("." in first or ":" in first or first == "localhost" or first != first.lower()) else HUB
+
+
+def alias(image: str) -> str:
+    """A second name that no registry is asked for. Empty for IDs, digests and names that do not fit into a path."""
+    host, name = registry_host(image), normal(image)
+    if "@" in name or _ID.fullmatch(name) or not _PLAIN_HOST.fullmatch(host):
+        return ""
+    made = f"{ALIAS_PREFIX}{host.replace(':', _PORT)}/{name.removeprefix(f'{host}/')}"
+    return made if len(made.rpartition(":")[0]) <= _NAME_MAX else ""
+
+
+def unaliased(image: str) -> str:
+    """The image's own name if the reference is an alias; otherwise the reference."""
+    if not image.startswith(ALIAS_PREFIX):
+        return image
+    host, _, path = image.removeprefix(ALIAS_PREFIX).partition("/")
+    return path if host == HUB else f"{host.replace(_PORT, ':')}/{path}"

@@ -1,0 +1,116 @@
+"""Images of this host on the machines of groups, and other spellings of one image."""
+
+from collections.abc import Awaitable, Callable
+
+import pytest
+
+from skep.model.images import alias
+from skep.model.state import ConditionType
+from tests.sim.container_farm import HOUR_S, Farm, farmed
+from tests.sim.controller import Simulation, managers, simulation, workers, workload
+from tests.sim.loop import run
+from tests.sim.test_resolving import ids
+
+Document = dict[str, object]
+
+
+def scenario(body: Callable[[Simulation], Awaitable[None]]) -> None:
+    async def main() -> None:
+        sim = simulation(seed=1)
+        sim.overview = True
+        sim.world.host_images["own:1"] = "sha256:own"
+        async with sim.running():
+            await body(sim)
+
+    run(main, HOUR_S)
+
+
+def listing(group: Document, *images: str) -> Document:
+    properties = group["Properties"]
+    assert isinstance(properties, dict)
+    return group | {"Properties": properties | {"Images": images}}
+
+
+def tasks(sim: Simulation) -> dict[str, str]:
+    """The image of every task that web has had, by task."""
+    [swarm] = sim.world.swarms()
+    return {task.id: task.image for task in swarm.services.named("web").tasks}
+
+
+async def messages(sim: Simulation, kind: ConditionType) -> list[str]:
+    return [c.message for view in await sim.views() for c in view.conditions if c.type is kind]
+
+
+def test_an_image_that_all_groups_copy_runs_under_its_alias() -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), workers(2), workload("web", 3, "web:1"))
+        await sim.converged(120)
+        both = ("web:1", "docker.io/library/own:1")
+        await sim.apply(listing(managers(1), *both), listing(workers(2), *both), workload("web", 3, "own:1"))
+        await sim.converged(120)
+        assert sorted(tasks(sim).values()) == [alias("own:1")] * 3 + [alias("web:1")] * 3
+
+    scenario(body)
+
+
+def test_an_image_that_some_nodes_must_pull_keeps_its_name() -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), listing(workers(0)), workload("web", 1, "web:1"))
+        await sim.converged(120)
+        assert list(tasks(sim).values()) == ["web:1"]
+
+    scenario(body)
+
+
+@pytest.mark.parametrize(
+    ("image", "advice"),
+    [
+        ("own:1", "; this host has the image: to copy it to the machines, add it to Images of group/managers"),
+        ("typo:1", ""),
+    ],
+)
+def test_a_failed_pull_points_to_images_if_this_host_has_the_image(image: str, advice: str) -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), workload("web", 1, image))
+        await sim.clock.sleep(40)
+        told = await messages(sim, ConditionType.IMAGE_PULL_FAILED)
+        assert told == [f"could not pull the image: No such image: {image}{advice}"]
+
+    scenario(body)
+
+
+def test_a_listed_image_that_this_host_lacks_is_a_problem_until_it_is_built() -> None:
+    async def body(sim: Simulation) -> None:
+        assert sim.core is not None
+        await sim.apply(listing(managers(1), "own:1", "later:1"))
+        await sim.converged(120)
+        [problem] = await sim.core.problems()
+        assert (problem.reason, problem.error.partition(", which")[0]) == ("ImageMissing", "Images lists later:1")
+        sim.world.host_images["later:1"] = "sha256:later"
+        await sim.clock.sleep(120)
+        assert await messages(sim, ConditionType.IMAGE_MISSING) == []
+
+    scenario(body)
+
+
+def test_another_spelling_of_the_image_replaces_no_task() -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), workload("web", 2, "web:1"))
+        await sim.converged(120)
+        before = tasks(sim)
+        await sim.apply(workload("web", 2, "docker.io/library/web:1"))
+        await sim.converged(120)
+        assert tasks(sim) == before
+
+    scenario(body)
+
+
+def test_another_spelling_of_the_image_replaces_no_container() -> None:
+    async def body(farm: Farm) -> None:
+        await farm.up(2)
+        before = ids(farm)
+        await farm.sim.apply(workload("web", 2, "docker.io/library/web:1"))
+        await farm.sim.converged(120)
+        assert ids(farm) == before
+
+    farmed(body, engines=2)
