@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import shutil
 import signal
 import socket
@@ -19,7 +20,7 @@ END_WITHIN_S = 30
 # A network namespace for each engine: two engines on one host flush each other's firewall chains and share docker0,
 # and the bridges that Swarm makes would outlive them. The kernel removes all of it with the last process.
 _COMMAND = (
-    'ip link set lo up; ip address add "$1/32" dev lo; "$2" "$3" "$1" & dns=$1; shift 3; '
+    'ip link set lo up; ip address add "$1/32" dev lo; "$2" "$3" "$1" "$0" & dns=$1; shift 3; '
     'if [ -n "$LISTEN_FDS" ]; then export LISTEN_PID=$$; exec 3<&"$LISTENER"; fi; '
     'exec dockerd --config-file "$0/daemon.json" --data-root "$0/d" --exec-root "$0/x" --dns "$dns" '
     '--pidfile "$0/pid" -H "unix://$0/docker.sock" --storage-driver overlay2 --log-level warn "$@"'
@@ -48,6 +49,20 @@ class HostEngine:
         """The output of a command that runs in the engine's network, where machines can be reached by address."""
         enter = ["nsenter", "--net", f"--target={self.pid}", *command]
         return subprocess.run(enter, capture_output=True, text=True, check=True, timeout=60).stdout
+
+    def silence_name_server(self) -> None:
+        """Let no look-up get an answer: those of containers, and the engine's own, which follow /etc/resolv.conf."""
+        (self.folder / "silent").touch()
+        servers = re.findall(r"^nameserver\s+([\d.]+)\s*$", Path("/etc/resolv.conf").read_text(), re.MULTILINE)
+        for server in set(servers) - {NAME_SERVER}:
+            self.inside("ip", "address", "add", f"{server}/32", "dev", "lo")
+            redirect = f"iptables -t nat -I OUTPUT -d {server} -p udp --dport 53 -j DNAT --to {NAME_SERVER}"
+            self.inside(*redirect.split())
+
+    def unanswered_lookups(self) -> list[str]:
+        """The sender's address of each look-up since the name server fell silent."""
+        silent = self.folder / "silent"
+        return silent.read_text().split() if silent.exists() else []
 
 
 class EngineMissingError(AssertionError):

@@ -1,12 +1,14 @@
-"""A name server that knows no name and says so at once: resolver.py ADDRESS. Ends with the process that started it.
+"""A name server that knows no name and says so at once: resolver.py ADDRESS FOLDER. Ends with its parent.
 
 An engine without a network gets no answer from one, and each task that a Swarm starts asks a registry first: with
-nobody to say no, that costs 5 s a task.
+nobody to say no, that costs 5 s a task. While FOLDER/silent exists, the server answers nothing, as at a site without
+internet, and appends each sender's address to that file.
 """
 
 import os
 import socket
 import sys
+from pathlib import Path
 
 HEADER = 12
 NO_SUCH_NAME = b"\x81\x83" + b"\x00\x01" + b"\x00\x00" * 3
@@ -21,14 +23,18 @@ def refusal(query: bytes) -> bytes:
 
 def main() -> None:
     """Answer until the parent has gone."""
-    parent = os.getppid()
+    parent, silent = os.getppid(), Path(sys.argv[2], "silent")
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind((sys.argv[1], 53))
         server.settimeout(1)
         while os.getppid() == parent:
             try:
                 query, peer = server.recvfrom(4096)
-                server.sendto(refusal(query), peer)
+                if silent.exists():
+                    with silent.open("a") as senders:
+                        print(peer[0], file=senders)
+                else:
+                    server.sendto(refusal(query), peer)
             except (TimeoutError, ValueError):
                 continue
 
