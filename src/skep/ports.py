@@ -404,6 +404,14 @@ class ChecksGroupConflicts(Protocol):
 
 
 @runtime_checkable
+class KeepsSpecs(Protocol):
+    """Instance plugins that store the spec of each machine."""
+
+    async def spec_of(self, instance: str) -> RawJson | None:
+        """The spec in InfraKit's form, without Init, which may hold a join token. None if it cannot be read."""
+
+
+@runtime_checkable
 class Watchable(Protocol):
     """Instance plugins that report changes as they happen."""
 
@@ -439,6 +447,14 @@ class FlavorPlugin(Protocol):
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance
     ) -> None:
         """Remove the machine from its cluster, phase by phase. Succeeds if it is not a member."""
+
+
+@runtime_checkable
+class ChecksOneByOne(Protocol):
+    """Flavors in other processes, whose health checks may cost one call for each machine."""
+
+    def checked_one_by_one(self) -> bool:
+        """Whether the last check of several machines did."""
 
 
 @runtime_checkable

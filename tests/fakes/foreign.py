@@ -87,7 +87,7 @@ class ForeignInstances:
 class ForeignFlavor:
     """A machine is as `health` says of its ID, else as `judge` does: healthy. `dead`: nobody answers for its health.
 
-    `never_ready` are logical IDs for which nothing can be prepared.
+    `never_ready` are logical IDs for which nothing can be prepared. `one_by_one`: each machine's health costs a call.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -100,6 +100,10 @@ class ForeignFlavor:
         self.undrainable: set[str] = set()
         self.drained: list[str] = []
         self.prepared, self.asked = 0, 0
+        self.one_by_one = False
+
+    def checked_one_by_one(self) -> bool:
+        return self.one_by_one
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
         if self.invalid:

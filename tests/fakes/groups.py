@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+from skep.infrakit.group_size import allocation_of, resized
 from skep.infrakit.ports import GroupDocument, LeaderStatus
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
 from skep.model.json import RawJson
@@ -96,6 +97,17 @@ class FakeGroups:
         if self.away:
             raise UnavailableError("Plugin not found: group-stateless")
         return list(self.watched.values())
+
+    async def size(self, group: str) -> int:
+        return allocation_of(self._required(group)).count
+
+    async def set_size(self, group: str, size: int, who: str = "") -> None:
+        await self.commit(resized(self._required(group), size), pretend=False)
+
+    async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
+        for instance in instances:
+            await self._call(f"destroy {instance}")
+            await self.set_size(group, await self.size(group) - 1)
 
 
 @dataclass

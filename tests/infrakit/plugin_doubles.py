@@ -81,3 +81,12 @@ class GroupsDouble(Scripted):
 
     async def inspect(self) -> Sequence[CommittedGroup]:
         return await self.said("inspect") or ()
+
+    async def size(self, group: str) -> int:
+        return await self.said("size", group) or 0
+
+    async def set_size(self, group: str, size: int, who: str = "") -> None:
+        await self.said("set_size", group, size, who)
+
+    async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
+        await self.said("destroy_instances", group, instances, who)

@@ -14,7 +14,7 @@ from skep.model.machine import CommittedGroup
             b'{"Allocation":{"Size":5},"Instance":{"n":1e6},"Flavor":{"Plugin":"f"}}',
             b'{"Allocation":{"Size":0},"Instance":{"n":1e6},"Flavor":{"Plugin":"f"}}',
         ),
-        (b'{"instance":{"n":1.50},"ALLOCATION":{"size":5}}', b'{"Instance":{"n":1.50},"Allocation":{"Size":0}}'),
+        (b'{"instance":{"n":1.50},"ALLOCATION":{"size":5}}', b'{"instance":{"n":1.50},"Allocation":{"Size":0}}'),
         (b'{"Allocation":{"LogicalIDs":[],"Size":2}}', b'{"Allocation":{"Size":0}}'),
         (b'{"Allocation":{"LogicalIDs":null}}', b'{"Allocation":{"Size":0}}'),
         (b"{}", b'{"Allocation":{"Size":0}}'),

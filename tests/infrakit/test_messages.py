@@ -14,7 +14,7 @@ from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.specs.go_json import GoTypeError, written
+from skep.specs.go_json import GoTypeError, go_string, written
 from tests.infrakit.test_envelope import RAW
 
 TEXT = st.text(max_size=12)
@@ -202,3 +202,18 @@ def test_the_interfaces_are_read_and_written() -> None:
     both = (Interface("Instance", "0.1.0"), Interface("Instance", "0.3.0"))
     assert rpc_messages.read_implements(rpc_messages.implements_result(both)) == both
     assert rpc_messages.types_result(both) == b'{"Types":{"Instance/0.1.0":[],"Instance/0.3.0":[]}}'
+
+
+_ASCII = st.text(st.characters(max_codepoint=127), max_size=3)
+
+
+@given(st.lists(st.builds(InstanceDescription, _ASCII, st.none() | _ASCII, st.dictionaries(_ASCII, _ASCII) | TAGS)))
+def test_a_list_is_written_and_read_like_its_machines(machines: list[InstanceDescription]) -> None:
+    def tags(one: InstanceDescription) -> str:
+        pairs = ",".join(f"{go_string(name)}:{go_string(value)}" for name, value in sorted(one.tags.items()))
+        return f"{{{pairs}}}" if pairs else "null"
+
+    raw = codec.descriptions_to_wire(machines)
+    assert raw == b"[%s]" % b",".join(map(codec.description_to_wire, machines))
+    assert all(b'"Tags":%s}' % tags(one).encode() in raw for one in machines)
+    assert codec.descriptions_from_wire(raw) == tuple(machines)

@@ -1,5 +1,6 @@
 """Methods and handshakes of plugins over a real socket: infrakit-compat.md 2.3, 2.4, 2.6, and captured calls."""
 
+import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +16,7 @@ from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
 from skep.model.state import Health
+from skep.plugins.file import FileInstances
 from skep.ports import DrainRequest
 from tests.infrakit.plugin_doubles import FlavorDouble, GroupsDouble, InstancesDouble
 from tests.infrakit.plugin_running import PluginServer, plugin_running
@@ -163,3 +165,37 @@ def test_every_generation_is_greeted(plugin: PluginServer) -> None:
     assert plugin.result("Handshake.Types", {}) == {
         "Types": {"Instance/0.1.0": [], "Instance/0.3.0": [], "Instance/0.5.0": []}
     }
+
+
+# --- InfraKit master ----------------------------------------------------------------------------------------------
+
+
+def test_the_size_methods_take_masters_requests(tmp_path: Path) -> None:
+    groups, who, named = GroupsDouble(size=3), user(os.getuid()), {"Name": "group", "ID": "g"}
+    with plugin_running(rpc_app(group_methods(groups)), tmp_path) as server:
+        assert server.result("Group.Size", named) == {"Size": 3}
+        server.result("Group.SetSize", named | {"Size": -2})
+        server.result("Group.DestroyInstances", named | {"Instances": ["a", "b"]})
+    assert groups.asked == [("size", "g"), ("set_size", "g", -2, who), ("destroy_instances", "g", ("a", "b"), who)]
+
+
+def test_info_api_has_a_working_example_of_every_method(tmp_path: Path) -> None:
+    instances, groups = InstancesDouble(provision="i-1"), GroupsDouble(commit="Noop")
+    services = (instance_methods(instances), flavor_methods(FlavorDouble()), group_methods(groups))
+    with plugin_running(rpc_app(*services), tmp_path) as server:
+        info = json.loads(server.say(b"GET /info/api.json HTTP/1.1\r\nHost: a\r\n\r\n").body)
+        examples = [method for interface in info["Interfaces"] for method in interface["Methods"]]
+        for example in examples:
+            answer = json.loads(server.post(json.dumps(example["Request"]).encode()).body)
+            assert answer["result"].keys() == example["Response"]["result"].keys()
+    assert info["Implements"][2] == {"Name": "Group", "Version": "0.1.1"}
+    assert len(examples) == sum(len(service.methods) for service in services)
+
+
+def test_properties_are_listed_on_request_and_without_init(tmp_path: Path) -> None:
+    with plugin_running(rpc_app(instance_methods(FileInstances(tmp_path / "machines"))), tmp_path) as server:
+        server.result("Instance.Provision", {"Spec": {"Properties": {"Note": 1}, "Init": "secret"}})
+        [plain] = server.result("Instance.DescribeInstances", {"Properties": False})["Descriptions"]
+        [detailed] = server.result("Instance.DescribeInstances", {"Properties": True})["Descriptions"]
+    spec = {"Properties": {"Note": 1}, "Tags": None, "LogicalID": None, "Attachments": None}
+    assert ("Properties" in plain, detailed) == (False, plain | {"Properties": spec})

@@ -12,10 +12,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from structlog.testing import capture_logs
 
-from skep.model.errors import InvalidError, UnavailableError
+from skep.model.errors import InvalidError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceSpec
-from skep.plugins.file import FileInstances, decoded, encoded
+from skep.plugins.file import FILE_BYTES_MAX, FileInstances, decoded, encoded
 from tests.conditions import until
 from tests.plugins.full_disk import file_size_max
 
@@ -302,3 +302,30 @@ async def test_the_end_of_the_folder_wakes_all_and_ends_the_stream(plugin: FileI
         await anext(plugin.changes())
     assert await ids(plugin) == []
     assert await plugin.provision(spec("one")) == name
+
+
+@pytest.mark.parametrize(("mode", "counts"), [(0o1777, False), (0o770, True)])
+async def test_other_users_files_count_only_in_a_closed_folder(
+    plugin: FileInstances, folder: Path, monkeypatch: pytest.MonkeyPatch, mode: int, counts: bool
+) -> None:
+    name = await plugin.provision(spec())
+    draft = folder / ".instance-1.new"
+    draft.touch()
+    os.utime(draft, (0, 0))
+    await asyncio.to_thread(folder.chmod, mode)
+    monkeypatch.setattr(os, "geteuid", lambda: os.getuid() + 1)
+    other = FileInstances(folder)
+    assert bool(await other.describe({})) == counts
+    await other.destroy(name)
+    assert ((folder / name).exists(), draft.exists()) == (not counts, True)
+
+
+async def test_a_huge_file_is_neither_read_nor_written(plugin: FileInstances, folder: Path) -> None:
+    name = await plugin.provision(spec())
+    with (folder / "instance-huge").open("wb") as file:
+        file.truncate(FILE_BYTES_MAX + 1)
+    with pytest.raises(RejectedError, match="would be larger than 16 MiB"):
+        await plugin.provision(InstanceSpec(init="x" * FILE_BYTES_MAX))
+    with capture_logs() as logs:
+        assert [machine.id for machine in await plugin.describe({})] == [name]
+    assert [line["error"] for line in logs] == ["larger than 16 MiB"]

@@ -78,6 +78,8 @@ from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
 
 if TYPE_CHECKING:
+    from contextlib import AbstractAsyncContextManager
+
     from skep.controller.dry_runs import DryRuns
     from skep.controller.stacks.reconciler import StackReconciler
     from skep.controller.stacks.requests import StackRequests
@@ -510,6 +512,16 @@ class ControlPlane:
     async def standing(self, key: Key) -> KeyState:
         reconciler = self._reconciler(key.kind)
         return KeyState(reconciler.seen(key), await self._record(key), reconciler.trouble(key))
+
+    async def summary(self, key: Key) -> KeyView:
+        """Return the fresh status of a group or workload, without the details that `view` adds."""
+        document = await self._catalog.require(key)
+        await self._refresh(key)
+        return await self._key_view(document)
+
+    def hold(self, key: Key) -> "AbstractAsyncContextManager[None]":
+        """Return the lock that keeps a group or workload from being reconciled."""
+        return self._reconciler(key.kind).hold(key)
 
     def _reconciler(self, kind: Kind) -> Reconciler:
         """Return the reconciler of a kind. Raises UnavailableError during startup."""

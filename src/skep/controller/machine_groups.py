@@ -1,7 +1,8 @@
 """The backend for groups: an instance plugin creates the machines, and a flavor joins them to a cluster."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+import math
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
@@ -36,6 +37,7 @@ from skep.planner.draft import BURST_MAX
 from skep.ports import (
     Advance,
     Bootable,
+    ChecksOneByOne,
     Clock,
     DrainRequest,
     FlavorPlugin,
@@ -57,12 +59,17 @@ from skep.store.documents import SpecDocument, first_spec, spec_of
 TRUST_S = 5.0
 """How long a healthy result is cached.
 
-InfraKit's flavors take one call per machine, and a growing group is reconciled many times a second. A machine is
-replaced only after minutes of bad health (N27).
+A growing group is reconciled many times a second, and a machine is replaced only after minutes of bad health (N27).
 """
 
 DOUBT_S = 1.0
 """How long any other health result is cached. This is the recheck interval of a converging group."""
+
+ROUND_S = 60.0
+"""An idle group whose flavor takes one call per machine checks them in turns, and each within about this time."""
+
+TURN_MIN = 20
+"""Machines checked in one turn, at least. A smaller group checks all its machines at every poll."""
 
 SHARED_S = 0.5
 """How long a flavor's "not ready" applies to the whole group, whose machines all retry together each second."""
@@ -82,7 +89,7 @@ class GroupCache:
     """One group's in-memory cache. `patience_s` is the current timeout for its machines' engines."""
 
     def __init__(self, key: Key, clock: Clock, poll_s: float) -> None:
-        """Health is never cached for longer than the polling interval `poll_s`."""
+        """Health is cached for at most the polling interval `poll_s`, unless the machines take turns."""
         self._key, self._clock, self._poll_s = key, clock, poll_s
         self.patience_s = PATIENCE_S
         self.stopped: frozenset[str] = frozenset()
@@ -90,6 +97,7 @@ class GroupCache:
         self._nodes: dict[str, MachineNode] = {}
         self._properties = NULL
         self._healths: dict[str, tuple[float, MemberHealth]] = {}
+        self._one_by_one, self._checked_s = False, -math.inf
         self._not_ready, self._refused_s = "", 0.0
         self._queue: dict[str, float] = {}  # waiting slots in order, each with the time of its last attempt
         self._first: asyncio.Event | None = None
@@ -106,17 +114,32 @@ class GroupCache:
         return observed
 
     async def healths(
-        self, flavor: FlavorPlugin, properties: RawJson, listed: Sequence[InstanceDescription]
+        self, flavor: FlavorPlugin, properties: RawJson, listed: Sequence[InstanceDescription], *, idle: bool
     ) -> Sequence[MemberHealth]:
-        """Return each machine's health, in order. Calls the flavor only for machines without a fresh result."""
+        """Return each machine's health, in order. Calls the flavor only for machines without a fresh result.
+
+        `idle`: the group has nothing to do. If its machines take turns, any change makes it check all of them.
+        """
         now_s = self._clock.monotonic_s()
-        known = self._healths if properties == self._properties else {}
+        known = dict(self._healths) if properties == self._properties else {}
         due = [d for d in listed if not self._is_fresh(known.get(d.id), now_s)]
+        if idle and self._one_by_one and known.keys() == {d.id for d in listed} and _are_healthy(known):
+            due.sort(key=lambda d: known[d.id][0])
+            share = min(1.0, (now_s - self._checked_s) / ROUND_S)
+            count = max(TURN_MIN, math.ceil(len(listed) * share))
+            known |= await self._check(flavor, properties, due[:count], now_s)
+            due = [] if _are_healthy(known) else due[count:]
+        known |= await self._check(flavor, properties, due, now_s)
+        self._healths, self._properties, self._checked_s = {d.id: known[d.id] for d in listed}, properties, now_s
+        return [known[d.id][1] for d in listed]
+
+    async def _check(
+        self, flavor: FlavorPlugin, properties: RawJson, due: Sequence[InstanceDescription], now_s: float
+    ) -> dict[str, tuple[float, MemberHealth]]:
         answers = await flavor.healthy(properties, due) if due else ()
-        told = {d.id: (now_s, answer) for d, answer in zip(due, answers, strict=True)}
-        self._healths = {d.id: told.get(d.id) or known[d.id] for d in listed}
-        self._properties = properties
-        return [self._healths[d.id][1] for d in listed]
+        if len(due) > 1:
+            self._one_by_one = can(flavor, ChecksOneByOne) and flavor.checked_one_by_one()
+        return {d.id: (now_s, answer) for d, answer in zip(due, answers, strict=True)}
 
     def _is_fresh(self, known: tuple[float, MemberHealth] | None, now_s: float) -> bool:
         if known is None:
@@ -170,6 +193,10 @@ class GroupCache:
         return spec
 
 
+def _are_healthy(known: Mapping[str, tuple[float, MemberHealth]]) -> bool:
+    return all(answer.health is Health.HEALTHY for _, answer in known.values())
+
+
 # --- Backend and actuator
 
 PREPARE_WAIT_S = 5.0
@@ -198,6 +225,7 @@ class Group:
     astray: why the cluster is ambiguous or missing, with advice; otherwise empty.
     lapsed: the bootstrap manager, if it is no longer wanted or being created.
     first: the group's first spec.
+    idle: the spec is rolled out, and no action is in flight.
     """
 
     spec: GroupSpec
@@ -209,6 +237,7 @@ class Group:
     astray: str = ""
     lapsed: str = ""
     first: Spec | None = None
+    idle: bool = False
 
 
 class GroupBackend:
@@ -239,7 +268,9 @@ class GroupBackend:
         group = self._group(document, places)
         record = await self._joined(group.place, record)
         astray = why_astray(group.place, record, self._topology.names(world))
-        group = replace(group, joined=bool(record.made_in), astray=astray, lapsed=await self._lapsed(group, record))
+        lapsed = await self._lapsed(group, record)
+        idle = record.settled == asked.generation and not record.ledger.entries
+        group = replace(group, joined=bool(record.made_in), astray=astray, lapsed=lapsed, idle=idle)
         spec, role = group.spec, group.place.role
         desired = Desired(
             key=document.key,
@@ -405,6 +436,13 @@ class GroupActuator:
         self._tokens = tokens
         self._memory = memory or GroupCache(group.spec.key, clock, 0.0)
         self._seen: dict[str, InstanceDescription] = {}
+        self._fingerprints: dict[tuple[str | None, str | None], str] = {}
+        self._made: set[str | None] = set()
+        """The requests whose creation is complete. Built-in plugins list a machine as running only then."""
+
+    def _see(self, machines: Sequence[InstanceDescription]) -> None:
+        self._seen = {d.id: d for d in machines}
+        self._made = {d.tags.get(machine_identity.REQUEST_TAG) for d in machines if d.life is Life.RUNNING}
 
     async def observe(self, desired: Desired) -> Observed:
         group = self._group
@@ -431,7 +469,7 @@ class GroupActuator:
         finally:
             stop.cancel()
         self._clusters.doubt(group.place.cluster)
-        self._seen = {d.id: d for d in stop.result()}
+        self._see(stop.result())
         health = MemberHealth(Health.UNKNOWN, detail="the Swarm's managers or machines have not responded yet")
         source = group.spec.instance.plugin
         members = (machine_identity.member(d, health, (), source, self._made_of(d)) for d in self._seen.values())
@@ -465,7 +503,7 @@ class GroupActuator:
             silent = {HEALTH} if listed or group.place.removed else set()
         if group.place.role is not None and not group.ends:
             await self._tokens.look(group.place.cluster, awaited=any(h.health is Health.UNKNOWN for h in healths))
-        self._seen = {d.id: d for d in (*listed, *strays)}
+        self._see((*listed, *strays))
         drifts = await self._drifts(group, listed)
         source = group.spec.instance.plugin
         members = [
@@ -478,7 +516,11 @@ class GroupActuator:
         return Observed(tuple(members), frozenset(silent))
 
     def _made_of(self, machine: InstanceDescription) -> str:
-        return machine_identity.made_of(machine.tags, self._group.spec, self._group.first)
+        """Computed once for all machines that have the same hashes."""
+        hashes = machine.tags.get(machine_identity.CONFIG_TAG), machine.tags.get(machine_identity.MASTER_CONFIG_TAG)
+        if hashes not in self._fingerprints:
+            self._fingerprints[hashes] = machine_identity.made_of(machine.tags, self._group.spec, self._group.first)
+        return self._fingerprints[hashes]
 
     async def _learn_managers(self, group: Group, listed: Sequence[InstanceDescription]) -> None:
         """Store the managers' endpoints in the cluster's document."""
@@ -507,7 +549,7 @@ class GroupActuator:
     async def _healths(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
         properties = group.spec.flavor.properties
         if group.place.role is None:
-            return await self._memory.healths(group.flavor, properties, listed)
+            return await self._memory.healths(group.flavor, properties, listed, idle=group.idle)
         return await group.flavor.healthy(properties, listed) if listed else ()
 
     async def _drifts(self, group: Group, listed: Sequence[InstanceDescription]) -> Sequence[tuple[str, ...] | None]:
@@ -538,7 +580,7 @@ class GroupActuator:
         A plugin that cannot boot in advance may ignore request IDs. It is not called again once it lists the machine.
         """
         group = self._group
-        if not can(group.instance, Bootable) and self._is_made(entry):
+        if not can(group.instance, Bootable) and entry.request in self._made:
             return
         if group.place.role is Role.MANAGER and entry.slot:
             is_there = any(d.logical_id == group.lapsed for d in self._seen.values())
@@ -566,11 +608,6 @@ class GroupActuator:
             await instance.provision(spec)
         except (RejectedError, UnavailableError) as error:
             raise type(error)(redacted(str(error), [spec.init])) from error
-
-    def _is_made(self, entry: Entry) -> bool:
-        """Whether the creation is complete. Built-in plugins list a machine as running only then."""
-        of_request = [d for d in self._seen.values() if d.tags.get(machine_identity.REQUEST_TAG) == entry.request]
-        return any(d.life is Life.RUNNING for d in of_request)
 
     async def _boot(self, group: Group, instance: Bootable, spec: InstanceSpec, advance: Advance) -> None:
         machine = await instance.boot(spec)

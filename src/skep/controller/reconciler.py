@@ -17,6 +17,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from typing import Literal
+from weakref import WeakValueDictionary
 
 from skep.controller import ledger as ledgers
 from skep.controller.backend import Backend, DrainScope, Resolved
@@ -263,7 +264,12 @@ class Reconciler:
         self._errors: dict[Key, str] = {}
         self._last_inputs: dict[Key, _LastInputs] = {}
         self._lost_s: dict[str, float] = {}
+        self._holds: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
         self.drains = Drains(records, self._last_observation, clock)
+
+    def hold(self, key: Key) -> AbstractAsyncContextManager[None]:
+        """Return the lock that keeps the key from being reconciled. Its running actions continue."""
+        return self._holds.setdefault(key, asyncio.Lock())
 
     def trouble(self, key: Key) -> str:
         """Return the error of the key's last reconcile, or "" if it succeeded."""
@@ -298,7 +304,8 @@ class Reconciler:
     async def reconcile(self, key: Key) -> ReconcileResult:
         """Reconcile the key once. Even if this raises SkepError, every started action is in the ledger."""
         try:
-            turn = await self._reconcile(key)
+            async with self.hold(key):
+                turn = await self._reconcile(key)
         except SkepError as error:
             self._errors[key] = str(error)
             if not isinstance(error, StaleTermError):  # the new leader numbers the events now
@@ -373,8 +380,9 @@ class Reconciler:
         self._last_inputs[key] = _LastInputs(resolved.desired, state.listed, updated)
         _log_counts(desired, observed, settled.ledger, plan)
         self._announce(key, plan, ledger)
+        by_id = {m.id: m for m in reversed(observed.members)}
         for entry in (*settled.resume, *begun):
-            self._start(resolved, observed, entry)
+            self._start(resolved, by_id.get(entry.member) or Member(entry.member), entry)
         await self._event_log.flush()
         return ReconcileResult(_sooner(plan.recheck_after_s, resolved.poll_s))
 
@@ -501,10 +509,9 @@ class Reconciler:
             self._event_log.say(key, reason, message)
             log.info("action", key=str(key), kind=kind, reason=reason, text=message)
 
-    def _start(self, resolved: Resolved, observed: Observed, entry: Entry) -> None:
+    def _start(self, resolved: Resolved, member: Member, entry: Entry) -> None:
         """Run a ledger entry in the background. The actuator reports each phase through `advance`."""
         key = resolved.desired.key
-        member = next((m for m in observed.members if m.id == entry.member), Member(entry.member))
 
         async def advance(phase: Phase) -> None:
             if phase is Phase.CREATED:

@@ -6,6 +6,8 @@ Encoders write every field. Decoders follow Go's rules and raise GoTypeError, in
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+import msgspec
+
 from skep.model.errors import shortened
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec
@@ -17,6 +19,7 @@ from skep.specs.go_json import (
     boolean,
     fields,
     first_value,
+    if_plain,
     items,
     kind_of,
     list_of,
@@ -84,14 +87,30 @@ def description_from_wire(raw: RawJson, place: str = "Description") -> InstanceD
     )
 
 
+class _Description(msgspec.Struct, forbid_unknown_fields=True):
+    """A machine in its usual spelling. Long lists of these are converted in one step."""
+
+    ID: str
+    LogicalID: str | None = None
+    Tags: dict[str, str] | None = None
+
+
+_DESCRIPTIONS = msgspec.json.Decoder(list[_Description])
+
+
 def descriptions_to_wire(descriptions: Sequence[InstanceDescription]) -> RawJson:
     """A list, never null."""
-    return list_of([description_to_wire(one) for one in descriptions])
+    plain = if_plain([_Description(one.id, one.logical_id, dict(one.tags) or None) for one in descriptions])
+    return plain or list_of([description_to_wire(one) for one in descriptions])
 
 
 def descriptions_from_wire(raw: RawJson | None, place: str = "Descriptions") -> tuple[InstanceDescription, ...]:
     """Decodes a list of machines; empty for null."""
-    return tuple(description_from_wire(one, place) for one in items(raw, place, "[]instance.Description"))
+    try:
+        usual = _DESCRIPTIONS.decode(raw or NULL)
+    except msgspec.DecodeError:
+        return tuple(description_from_wire(one, place) for one in items(raw, place, "[]instance.Description"))
+    return tuple(InstanceDescription(one.ID, one.LogicalID, one.Tags or {}) for one in usual)
 
 
 def allocation_to_wire(allocation: Allocation) -> RawJson:

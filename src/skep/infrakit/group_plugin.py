@@ -10,21 +10,24 @@ from skep.controller.control_plane import ControlPlane
 from skep.controller.group_readiness import KeyState
 from skep.controller.machine_identity import GROUP_TAG, fingerprint, made_of
 from skep.infrakit.codec import allocation_to_wire
+from skep.infrakit.group_size import check_size
 from skep.model.errors import (
     BugError,
     ConflictError,
     Fault,
     InvalidError,
     NotFoundError,
+    RefusedError,
     RejectedError,
+    SkepError,
     UnavailableError,
 )
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription
 from skep.model.plan import REMOVALS
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
-from skep.model.state import EVERYTHING
-from skep.ports import Clock, Plugins
+from skep.model.state import EVERYTHING, Life, Phase
+from skep.ports import Clock, DrainRequest, Plugins
 from skep.specs.go_json import GoDecodeError, fields, object_of, string, text, texts, unsigned
 from skep.specs.parse import SourceFile, parse
 from skep.store.documents import SpecDocument, first_spec, spec_of
@@ -241,6 +244,9 @@ DESTROY_POLL_S = 0.05
 UNREACHABLE_TIMEOUT_S = 10.0
 """How long `destroy` tolerates an unreachable plugin: InfraKit's poll interval, and longer than a restart."""
 
+UNLISTED_S, UNLISTED_POLL_S = 300.0, 1.0
+"""How long destroyed machines may stay listed, and how often to check."""
+
 NAMED_MAX = 10
 """An error names at most this many machines, and counts the rest."""
 
@@ -302,7 +308,7 @@ class CommittedGroups:
         """A fresh list of the machines. Converged comes from a status at most one second old, and is false if that
         status has different machines (infrakit-compat.md 3.10: G10)."""
         document = await self._required(group)
-        view = await self._core.view(document.key)
+        view = await self._core.summary(document.key)
         listed = await self._machines(_group_of(document))
         known = {member.id for member in view.members}
         converged = view.converged and known == {d.id for d in listed}
@@ -311,6 +317,57 @@ class CommittedGroups:
 
     async def inspect(self) -> Sequence[CommittedGroup]:
         return [committed(_group_of(document)) for document in await self._core.documents(Kind.GROUP)]
+
+    async def size(self, group: str) -> int:
+        document = await self._required(group)
+        return 0 if document.removed else _group_of(document).allocation.count
+
+    async def set_size(self, group: str, size: int, who: str = "") -> None:
+        document = await self._required(group)
+        check_size(_group_of(document).allocation, size)
+        await self._core.scale(document.key, size, who or ASKER)
+
+    async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
+        """The group is not reconciled meanwhile, so it replaces none of the machines and removes no others.
+
+        The size is lowered last. After a crash, the group therefore replaces the machines that are gone.
+        """
+        async with self._core.hold((await self._required(group)).key):
+            spec = _group_of(await self._required(group))
+            check_size(spec.allocation, 0)
+            listed = {machine.id: machine for machine in await self._machines(spec)}
+            if unknown := [id for id in instances if id not in listed]:
+                raise RefusedError(f"Group '{group}' has no instance {_some(unknown, ', ')}; nothing was destroyed")
+            destroyed: set[str] = set()
+            try:
+                for id in dict.fromkeys(instances):
+                    await self._destroy_machine(spec, listed[id])
+                    destroyed.add(id)
+            finally:
+                await self._shrink(spec, destroyed, who)
+
+    async def _destroy_machine(self, spec: GroupSpec, machine: InstanceDescription) -> None:
+        flavor, request = self._plugins.flavor(spec.flavor.plugin), DrainRequest(dead=machine.life is not Life.RUNNING)
+        try:
+            await flavor.drain(spec.flavor.properties, machine, request, _unrecorded)
+            await self._plugins.instance(spec.instance.plugin).destroy(machine.id)
+        except SkepError as error:
+            raise RejectedError(f"instance {machine.id} of group '{spec.id}' was not destroyed: {error}") from error
+
+    async def _shrink(self, spec: GroupSpec, destroyed: set[str], who: str) -> None:
+        """Counts only machines that are no longer listed. The group would remove others in place of listed ones."""
+        end_s, left = self._clock.monotonic_s() + UNLISTED_S, destroyed
+        while left and (left := destroyed & {machine.id for machine in await self._machines(spec)}):
+            if self._clock.monotonic_s() >= end_s:
+                break
+            await self._clock.sleep(UNLISTED_POLL_S)
+        if (gone := len(destroyed - left)) and (size := await self.size(spec.id)):
+            await self.set_size(spec.id, max(0, size - gone), who)
+        if left:
+            raise UnavailableError(
+                f"destroyed instances of group '{spec.id}' are still listed, so they will be replaced: "
+                + _some(sorted(left), ", ")
+            )
 
     async def destroy(self, group: str, who: str = "") -> None:
         document = await self._required(group)
@@ -334,6 +391,15 @@ class CommittedGroups:
         if document is None:
             raise NotFoundError(f"Group '{group}' is not being watched")
         return document
+
+
+async def _unrecorded(phase: Phase) -> None:
+    """No ledger tracks this drain, so a repeated one starts over."""
+
+
+def _some(names: Sequence[str], separator: str) -> str:
+    more = [f"and {len(names) - NAMED_MAX} more"] if len(names) > NAMED_MAX else []
+    return separator.join([*names[:NAMED_MAX], *more])
 
 
 async def _found(kind: str, ref: PluginRef, answer: Awaitable[None]) -> None:
@@ -382,11 +448,9 @@ def _refuse_if_stuck(group: str, standing: KeyState, left: Sequence[str]) -> Non
     failed = {f.subject: f.message for f in failures if f.kind in REMOVALS and f.count}
     if not left or not all(member in failed for member in left):
         return
-    told = [f"{member}: {failed[member]}" for member in left[:NAMED_MAX]]
-    more = [f"and {len(left) - NAMED_MAX} more"] if len(left) > NAMED_MAX else []
     raise RejectedError(
         f"{len(left)} instances of group '{group}' could not be destroyed yet and will be retried: "
-        + "; ".join([*told, *more])
+        + _some([f"{member}: {failed[member]}" for member in left], "; ")
     )
 
 

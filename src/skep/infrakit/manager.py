@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
+from skep.infrakit.group_size import allocation_of, check_size, resized
 from skep.infrakit.ports import GroupDocument, GroupPlugin, GroupStore, Leadership, LeaderStatus, StoredGroup
 from skep.logs import log
 from skep.model.errors import (
@@ -22,12 +23,10 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
-from skep.model.json import NULL, RawJson
+from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription
 from skep.ports import Clock
-from skep.specs.go_json import GoDecodeError, fields, items, object_of, written
-
-_SIZE_ZERO = RawJson(b'{"Size":0}')
+from skep.specs.go_json import written
 
 
 def emptied(group: CommittedGroup) -> CommittedGroup | None:
@@ -36,13 +35,9 @@ def emptied(group: CommittedGroup) -> CommittedGroup | None:
     None if the group is malformed, or has logical IDs: dropping those would change its hash or identity.
     """
     try:
-        found = fields(group.properties, ("Instance", "Flavor", "Allocation"))
-        allocation = fields(found.get("Allocation", NULL), ("LogicalIDs",))
-        if items(allocation.get("LogicalIDs"), "", ""):
-            return None
-    except GoDecodeError:
+        return resized(group, 0)
+    except RefusedError:
         return None
-    return CommittedGroup(group.id, object_of(**{**found, "Allocation": _SIZE_ZERO}))
 
 
 STATUS_TIMEOUT_S = 10.0
@@ -118,16 +113,53 @@ class Manager:
         if pretend:
             return await self._backend.commit(group, pretend=True, who=who)
         async with self._lock(group.id):
-            await self._backend.commit(group, pretend=True, who=who)
-            await self._require_lead(what)  # asking the plugins may have taken minutes
-            await self._store.change(lambda document: self._committed(document, group))
+            return await self._store_and_commit(group, what, who)
+
+    async def _store_and_commit(self, group: CommittedGroup, what: str, who: str) -> str:
+        await self._backend.commit(group, pretend=True, who=who)
+        await self._require_lead(what)  # asking the plugins may have taken minutes
+        await self._store.change(lambda document: self._committed(document, group))
+        try:
+            return await self._commit_stored(group, who)
+        except SkepError as error:
+            self._note(group.id, error)
+            raise UnavailableError(
+                f"group '{group.id}' is stored, but the commit failed and will be retried: {error}"
+            ) from error
+
+    async def size(self, group: str) -> int:
+        await self._require_lead(f"read the size of group '{group}'")
+        return allocation_of(await self._stored(group)).count
+
+    async def set_size(self, group: str, size: int, who: str = "") -> None:
+        """Commits the stored group with this size, so that any backend can follow."""
+        what = f"scale group '{group}'"
+        await self._require_lead(what)
+        async with self._lock(group):
+            await self._store_and_commit(resized(await self._stored(group), size), what, who)
+
+    async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
+        """Stores the size that the backend loses, or the next poll would replace the machines."""
+        what = f"destroy instances of group '{group}'"
+        await self._require_lead(what)
+        async with self._lock(group):
+            stored = await self._stored(group)
+            check_size(allocation_of(stored), 0)
+            before = await self._backend.size(group)
             try:
-                return await self._commit_stored(group, who)
-            except SkepError as error:
-                self._note(group.id, error)
-                raise UnavailableError(
-                    f"group '{group.id}' is stored, but the commit failed and will be retried: {error}"
-                ) from error
+                await self._backend.destroy_instances(group, instances, who)
+            finally:
+                if lost := before - await self._backend.size(group):
+                    await self._require_lead(what)
+                    smaller = resized(stored, max(0, allocation_of(stored).count - lost))
+                    await self._store.change(lambda document: self._committed(document, smaller))
+
+    async def _stored(self, group: str) -> CommittedGroup:
+        document = await self._store.load()
+        _refuse_if_destroying(document, group)
+        if group not in document.groups:
+            raise NotFoundError(f"Group '{group}' is not being watched")
+        return document.groups[group].group
 
     async def free(self, group: str, who: str = "") -> None:
         """Forgets the group, even if it is being destroyed or the backend never accepted it."""

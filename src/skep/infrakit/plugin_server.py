@@ -59,7 +59,7 @@ class Answer(NamedTuple):
 class Application(Protocol):
     """Answers the requests of a server."""
 
-    def check(self, method: str, content_type: bytes) -> Answer | None:
+    def check(self, method: str, url: bytes, content_type: bytes) -> Answer | None:
         """The response to a request whose body must not be read; otherwise None."""
 
     def refusal(self, status: int, words: str) -> Answer:
@@ -241,7 +241,7 @@ class _Connection(asyncio.Protocol):
             return _problem(403, "proxy requests are not supported", "Forbidden")
         if self._parser.should_upgrade():  # the parser would treat the body as another protocol
             return _problem(501, "this server supports only HTTP/1.1: omit the Upgrade header", "Invalid")
-        refusal = self._server.app.check(exchange.method, exchange.headers.get(b"content-type", b""))
+        refusal = self._server.app.check(exchange.method, exchange.url, exchange.headers.get(b"content-type", b""))
         return refusal or self._server.oversize(int(exchange.headers.get(b"content-length", 0)))
 
     def on_body(self, body: bytes) -> None:

@@ -84,6 +84,15 @@ class GroupPlugin(Protocol):
     async def inspect(self) -> Sequence[CommittedGroup]:
         """The groups as they were committed."""
 
+    async def size(self, group: str) -> int:
+        """The committed size, or the number of logical IDs."""
+
+    async def set_size(self, group: str, size: int, who: str = "") -> None:
+        """Change only the size. Groups with logical IDs are refused."""
+
+    async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
+        """Drain and destroy these machines, and lower the size by the number that are gone, even after an error."""
+
 
 class Leadership(Protocol):
     """Finds the leader among several managers."""

@@ -31,6 +31,8 @@ T = TypeVar("T")
 GONE = ("not found in swarm", "without an association tag")
 """Error suffixes of InfraKit's swarm flavor if there is no node to drain (infrakit-compat.md 4.1)."""
 
+CHECKED_AT_ONCE = 256
+"""Machines in one health check. A combo may have to ask another plugin about each within the call's timeout."""
 
 LOGICAL_ID_TAG = "infrakit.logical_id"
 
@@ -123,6 +125,7 @@ class RemoteFlavor(_Remote):
     """Implements ports.FlavorPlugin."""
 
     interface = "Flavor"
+    _one_by_one = False
 
     async def validate(self, properties: RawJson, allocation: Allocation) -> None:
         try:
@@ -144,8 +147,33 @@ class RemoteFlavor(_Remote):
         return replace(prepared, tags={**spec.tags, **prepared.tags})
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        """Checks all machines concurrently. A plugin error makes one machine's health unknown. An unreachable plugin
-        fails the whole check."""
+        """A plugin error makes the health unknown. An unreachable plugin fails the whole check.
+
+        skep's flavors answer for many machines in one call. Others answer for the first, and get a call for each.
+        """
+        answers: list[MemberHealth] = []
+        self._one_by_one = False
+        while len(instances) > len(answers) + 1 and not self._one_by_one:
+            asked = instances[len(answers) : len(answers) + CHECKED_AT_ONCE]
+            told = await self._together(properties, asked)
+            self._one_by_one = len(told) < len(asked)
+            answers += told
+        return [*answers, *await self._each(properties, instances[len(answers) :])]
+
+    def checked_one_by_one(self) -> bool:
+        """Implements ports.ChecksOneByOne."""
+        return self._one_by_one
+
+    async def _together(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
+        """The health of all machines, of the first, or of none if the plugin rejects the call."""
+        try:
+            answer = await self._call("Healthy", rpc_messages.healthy_params(properties, instances))
+        except RejectedError:
+            return ()
+        told = self._read("Healthy", answer, rpc_messages.read_healths)
+        return told if len(told) == len(instances) else told[:1]
+
+    async def _each(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
         try:
             async with asyncio.TaskGroup() as group:
                 asked = [group.create_task(self._health(properties, one)) for one in instances]
@@ -200,6 +228,16 @@ class RemoteGroup(_Remote):
     async def inspect(self) -> Sequence[CommittedGroup]:
         answer = await self._call("InspectGroups", rpc_messages.NOTHING)
         return self._read("InspectGroups", answer, rpc_messages.read_groups)
+
+    async def size(self, group: str) -> int:
+        answer = await self._call("Size", rpc_messages.id_object(group))
+        return self._read("Size", answer, rpc_messages.read_size)
+
+    async def set_size(self, group: str, size: int, who: str = "") -> None:
+        await self._call("SetSize", rpc_messages.set_size_params(group, size))
+
+    async def destroy_instances(self, group: str, instances: Sequence[str], who: str = "") -> None:
+        await self._call("DestroyInstances", rpc_messages.destroy_instances_params(group, instances))
 
 
 # --- Discovery

@@ -67,6 +67,9 @@ DEADLINES = {
     "Group.InspectGroups": READ,
     # InfraKit's plugin drains and destroys the machines one by one before it responds.
     "Group.DestroyGroup": Deadline(4 * 60 * 60, act=True),
+    "Group.DestroyInstances": Deadline(4 * 60 * 60, act=True),
+    "Group.Size": READ,
+    "Group.SetSize": Deadline(5 * 60, act=True),
 }
 """The timeout of each method, and the concurrency limit that applies to it."""
 

@@ -1,13 +1,14 @@
 """Encodes and decodes the parameters and results of InfraKit's methods (infrakit-compat.md 2.3, 2.4).
 
-Parameters added by later InfraKit versions (`Type`, `Name`, `Context`, `Index`, `Properties` as a bool) are ignored,
-and missing fields get their zero value (2.6). All `read_*` functions raise GoDecodeError for a wrong type.
+Parameters added by later InfraKit versions (`Type`, `Name`, `Context`, `Index`) are ignored, and missing fields get
+their zero value (2.6). All `read_*` functions raise GoDecodeError for a wrong type.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from skep.infrakit.codec import (
+    MESSAGE_MAX,
     allocation_from_wire,
     allocation_to_wire,
     description_from_wire,
@@ -23,8 +24,9 @@ from skep.infrakit.codec import (
     instance_spec_from_wire,
     instance_spec_to_wire,
 )
+from skep.model.errors import shortened
 from skep.model.json import NULL, RawJson
-from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec
+from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
 from skep.specs.go_json import (
@@ -39,7 +41,9 @@ from skep.specs.go_json import (
     string_map,
     text,
     text_map,
+    texts,
     truth,
+    unsigned,
     written,
 )
 
@@ -176,6 +180,21 @@ def descriptions_result(descriptions: Sequence[InstanceDescription]) -> RawJson:
     return object_of(Descriptions=descriptions_to_wire(descriptions))
 
 
+def read_listing(params: RawJson) -> tuple[dict[str, str], bool]:
+    """The tags to match, and whether InfraKit master asks for properties."""
+    return read_describe_instances(params), fields(params, ("Properties",)).get("Properties") == b"true"
+
+
+def detailed_result(descriptions: Sequence[InstanceDescription], specs: Sequence[RawJson | None]) -> RawJson:
+    """The result of `Instance.DescribeInstances` with properties: each machine's spec, or else its state."""
+
+    def detailed(one: InstanceDescription, spec: RawJson | None) -> bytes:
+        properties = spec or object_of(State=string(one.life.value), Detail=string(one.detail))
+        return b'%s,"Properties":%s}' % (description_to_wire(one)[:-1], properties)
+
+    return object_of(Descriptions=list_of([detailed(*pair) for pair in zip(descriptions, specs, strict=True)]))
+
+
 def read_descriptions(result: RawJson) -> tuple[InstanceDescription, ...]:
     """The machines; empty for null."""
     return descriptions_from_wire(fields(result, ("Descriptions",)).get("Descriptions"))
@@ -243,6 +262,36 @@ def read_health(result: RawJson) -> Health:
     return health_from_wire(fields(result, ("Health",)).get("Health"))
 
 
+def healthy_params(properties: RawJson, instances: Sequence[InstanceDescription]) -> RawJson:
+    """Parameters of `Flavor.Healthy` with skep's field `Others`, which InfraKit's plugins ignore."""
+    first, others = description_to_wire(instances[0]), descriptions_to_wire(instances[1:])
+    return object_of(Properties=written(properties), Instance=first, Others=others)
+
+
+def read_healthy(params: RawJson) -> tuple[RawJson, tuple[InstanceDescription, ...]]:
+    """The inverse of `healthy_params`."""
+    properties, first = read_member(params)
+    others = descriptions_from_wire(fields(params, ("Others",)).get("Others"), "HealthyRequest.Others")
+    return properties, (first, *others)
+
+
+def healths_result(healths: Sequence[Health], error: str = "") -> RawJson:
+    """The result of `Flavor.Healthy`. For several machines it has `Others`, and `Error` if their health is unknown."""
+    first, *others = map(health_to_wire, healths)
+    if not others:
+        return health_result(healths[0])
+    return object_of(Health=first, Others=list_of(others), **({"Error": string(error)} if error else {}))
+
+
+def read_healths(result: RawJson) -> list[MemberHealth]:
+    """The inverse of `healths_result`."""
+    found = fields(result, ("Health", "Others", "Error"))
+    told = (found.get("Health"), *items(found.get("Others"), "HealthyResponse.Others", "[]flavor.Health"))
+    detail = shortened(text(found.get("Error"), "HealthyResponse.Error"), MESSAGE_MAX)
+    answers = {raw: MemberHealth(health_from_wire(raw), detail=detail) for raw in set(told)}
+    return [answers[raw] for raw in told]
+
+
 # --- Group
 
 
@@ -287,6 +336,39 @@ def read_groups(result: RawJson) -> tuple[CommittedGroup, ...]:
     """The groups; empty for null."""
     groups = items(fields(result, ("Groups",)).get("Groups"), "InspectGroupsResponse.Groups", "[]group.Spec")
     return tuple(group_from_wire(one) for one in groups)
+
+
+def size_result(size: int) -> RawJson:
+    """The result of `Group.Size`."""
+    return object_of(Size=b"%d" % size)
+
+
+def read_size(result: RawJson) -> int:
+    """The size; 0 if missing."""
+    return unsigned(fields(result, ("Size",)).get("Size"), "SizeResponse.Size")
+
+
+def set_size_params(group: str, size: int) -> RawJson:
+    """Parameters of `Group.SetSize`."""
+    return object_of(ID=string(group), Size=b"%d" % size)
+
+
+def read_set_size(params: RawJson) -> tuple[str, int]:
+    """The inverse of `set_size_params`. The size may be negative."""
+    size = fields(params, ("Size",)).get("Size", NULL)
+    sign = -1 if size.startswith(b"-") else 1
+    return read_id(params), sign * unsigned(RawJson(size.removeprefix(b"-")), "SetSizeRequest.Size")
+
+
+def destroy_instances_params(group: str, instances: Sequence[str]) -> RawJson:
+    """Parameters of `Group.DestroyInstances`."""
+    return object_of(ID=string(group), Instances=list_of([string(one) for one in instances]))
+
+
+def read_destroy_instances(params: RawJson) -> tuple[str, tuple[str, ...]]:
+    """The inverse of `destroy_instances_params`."""
+    instances = fields(params, ("Instances",)).get("Instances")
+    return read_id(params), texts(instances, "DestroyInstancesRequest.Instances")
 
 
 def read_nothing(params: RawJson) -> None:

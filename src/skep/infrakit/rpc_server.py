@@ -14,14 +14,15 @@ from skep.infrakit import rpc_messages
 from skep.infrakit.codec import INVALID_REQUEST, SERVER_ERROR, Refusal, Request, decode_request, error, result
 from skep.infrakit.plugin_server import Answer, Application
 from skep.infrakit.ports import GroupPlugin
+from skep.infrakit.rpc_info import api_info
 from skep.infrakit.rpc_messages import Interface, hello_result, implements_result, read_nothing, types_result
 from skep.logs import log
 from skep.model.errors import BugError, Fault, InvalidError, SkepError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec
 from skep.model.spec import Allocation
-from skep.model.state import Phase
-from skep.ports import DrainRequest, FlavorPlugin, InstancePlugin
+from skep.model.state import Health, Phase
+from skep.ports import DrainRequest, FlavorPlugin, InstancePlugin, KeepsSpecs, can
 from skep.specs.go_json import GoDecodeError, GoTypeError, items, kind_of, quoted, written
 
 COMMAS_MAX = 200_000
@@ -63,7 +64,7 @@ class Service:
 
 def rpc_app(*services: Service) -> Application:
     """An application that serves these interfaces at any path."""
-    return _App({one.name: one.methods for one in (*services, *_handshakes(services))})
+    return _App(services)
 
 
 def _handshakes(services: tuple[Service, ...]) -> tuple[Service, Service]:
@@ -88,11 +89,16 @@ def _constant(value: RawJson) -> Method[None]:
 
 
 class _App:
-    def __init__(self, services: Mapping[str, Mapping[str, AnyMethod]]) -> None:
-        self._services = services
+    def __init__(self, services: tuple[Service, ...]) -> None:
+        self._services = {one.name: one.methods for one in (*services, *_handshakes(services))}
+        self._interfaces = {Interface(one.name, one.hello): one.methods for one in services}
 
-    def check(self, method: str, content_type: bytes) -> Answer | None:
-        """gorilla/rpc's response to a wrong HTTP method or content type; otherwise None."""
+    def check(self, method: str, url: bytes, content_type: bytes) -> Answer | None:
+        """A document of InfraKit master, or gorilla/rpc's response to a wrong method or content type, or None."""
+        if method == "GET" and url == b"/info/api.json":
+            return Answer(200, api_info(self._interfaces))
+        if method == "GET" and url == b"/info/functions.json":  # for Go templates
+            return Answer(200, rpc_messages.NOTHING)
         if method != "POST":
             return _plain(405, f"rpc: POST method required, received {method}")
         kind = content_type.split(b";", 1)[0].strip().decode("latin-1")
@@ -203,14 +209,19 @@ def instance_methods(plugin: InstancePlugin) -> Service:
         await plugin.destroy(instance)
         return rpc_messages.OK
 
-    async def describe(tags: Mapping[str, str], who: str) -> RawJson:
-        return rpc_messages.descriptions_result(await plugin.describe(tags))
+    async def describe(asked: tuple[Mapping[str, str], bool], who: str) -> RawJson:
+        tags, with_properties = asked
+        machines = await plugin.describe(tags)
+        if not with_properties:
+            return rpc_messages.descriptions_result(machines)
+        specs = [await plugin.spec_of(one.id) if can(plugin, KeepsSpecs) else None for one in machines]
+        return rpc_messages.detailed_result(machines, specs)
 
     methods: Mapping[str, AnyMethod] = {
         "Validate": Method(rpc_messages.read_properties, validate),
         "Provision": Method(rpc_messages.read_provision, provision),
         "Destroy": Method(rpc_messages.read_instance_destroy, destroy),
-        "DescribeInstances": Method(rpc_messages.read_describe_instances, describe),
+        "DescribeInstances": Method(rpc_messages.read_listing, describe),
     }
     return Service("Instance", ("0.1.0", "0.3.0", "0.5.0"), "0.6.1", methods)
 
@@ -225,10 +236,14 @@ def flavor_methods(plugin: FlavorPlugin) -> Service:
     async def prepare(asked: tuple[RawJson, InstanceSpec, Allocation], who: str) -> RawJson:
         return rpc_messages.spec_result(await plugin.prepare(*asked))
 
-    async def healthy(asked: tuple[RawJson, InstanceDescription], who: str) -> RawJson:
-        properties, instance = asked
-        (answer,) = await plugin.healthy(properties, [instance])
-        return rpc_messages.health_result(answer.health)
+    async def healthy(asked: tuple[RawJson, tuple[InstanceDescription, ...]], who: str) -> RawJson:
+        properties, instances = asked
+        try:
+            return rpc_messages.healths_result([one.health for one in await plugin.healthy(properties, instances)])
+        except SkepError as fault:
+            if len(instances) == 1:
+                raise
+            return rpc_messages.healths_result([Health.UNKNOWN] * len(instances), _words(fault))
 
     async def drain(asked: tuple[RawJson, InstanceDescription], who: str) -> RawJson:
         properties, instance = asked
@@ -238,7 +253,7 @@ def flavor_methods(plugin: FlavorPlugin) -> Service:
     methods: Mapping[str, AnyMethod] = {
         "Validate": Method(rpc_messages.read_flavor_validate, validate),
         "Prepare": Method(rpc_messages.read_prepare, prepare),
-        "Healthy": Method(rpc_messages.read_member, healthy),
+        "Healthy": Method(rpc_messages.read_healthy, healthy),
         "Drain": Method(rpc_messages.read_member, drain),
     }
     return Service("Flavor", ("0.1.0",), "0.1.1", methods)
@@ -269,11 +284,25 @@ def group_methods(plugin: GroupPlugin) -> Service:
     async def inspect(asked: None, who: str) -> RawJson:
         return rpc_messages.groups_result(await plugin.inspect())
 
+    async def size(group: str, who: str) -> RawJson:
+        return rpc_messages.size_result(await plugin.size(group))
+
+    async def set_size(asked: tuple[str, int], who: str) -> RawJson:
+        await plugin.set_size(*asked, who)
+        return rpc_messages.OK
+
+    async def destroy_instances(asked: tuple[str, tuple[str, ...]], who: str) -> RawJson:
+        await plugin.destroy_instances(*asked, who)
+        return rpc_messages.OK
+
     methods: Mapping[str, AnyMethod] = {
         "CommitGroup": Method(rpc_messages.read_commit, commit),
         "FreeGroup": Method(rpc_messages.read_id, free),
         "DescribeGroup": Method(rpc_messages.read_id, describe),
         "DestroyGroup": Method(rpc_messages.read_id, destroy),
         "InspectGroups": Method(rpc_messages.read_nothing, inspect),
+        "Size": Method(rpc_messages.read_id, size),
+        "SetSize": Method(rpc_messages.read_set_size, set_size),
+        "DestroyInstances": Method(rpc_messages.read_destroy_instances, destroy_instances),
     }
     return Service("Group", ("0.1.0",), "0.1.1", methods)

@@ -41,6 +41,7 @@ UNSIGNED_MAX = 2**64 - 1
 
 _OBJECT = msgspec.json.Decoder(dict[str, msgspec.Raw])
 _LIST = msgspec.json.Decoder(list[msgspec.Raw])
+_TEXT_MAP = msgspec.json.Decoder(dict[str, str])
 _TEXT = msgspec.json.Decoder(str)
 _ANY = msgspec.json.Decoder(msgspec.Raw)
 
@@ -112,6 +113,8 @@ def fields(raw: RawJson, names: tuple[str, ...], place: str = "") -> dict[str, R
     if raw == NULL:
         return {}
     sent, known = members(raw, place, "struct"), _by_fold(names)
+    if all(map(names.__contains__, sent)):
+        return sent
     spelled = [name for name in sent if _fold(name) in known]
     if len({*map(_fold, spelled)}) < len(spelled):
         spelled = _in_order(raw, {*spelled})
@@ -127,7 +130,7 @@ def _in_order(raw: RawJson, names: Collection[str]) -> list[str]:
     return [name for name, _ in pairs if name in names]
 
 
-def members(raw: RawJson, place: str, kind: str) -> Mapping[str, RawJson]:
+def members(raw: RawJson, place: str, kind: str) -> dict[str, RawJson]:
     """All fields of an object, by their names as written. The last duplicate wins. GoTypeError for other types."""
     if kind_of(raw) != "object":
         raise GoTypeError(raw, place, kind)
@@ -143,7 +146,7 @@ def _by_fold(names: tuple[str, ...]) -> Mapping[str, str]:
 
 
 def _fold(name: str) -> str:
-    return name.translate(_FOLDED).lower()
+    return (name if name.isascii() else name.translate(_FOLDED)).lower()
 
 
 def kind_of(raw: RawJson) -> str:
@@ -202,7 +205,10 @@ def text_map(raw: RawJson | None, place: str = "") -> dict[str, str]:
     """Names to strings, both as written; empty for null and absent."""
     if raw is None or raw == NULL:
         return {}
-    return {name: text(value, place) for name, value in members(raw, place, "map[string]string").items()}
+    try:
+        return _TEXT_MAP.decode(raw)
+    except (msgspec.DecodeError, RecursionError):  # a null value, or an error that needs Go's text
+        return {name: text(value, place) for name, value in members(raw, place, "map[string]string").items()}
 
 
 def written(raw: RawJson) -> RawJson:
@@ -231,6 +237,15 @@ def list_of(values: Sequence[bytes]) -> RawJson:
     return RawJson(b"[" + b",".join(values) + b"]")
 
 
+def if_plain(value: object) -> RawJson | None:
+    """The value as Go writes it, if it is all ASCII and needs no escapes. This is many times faster than by parts."""
+    try:
+        raw = msgspec.json.encode(value, order="deterministic")
+    except UnicodeEncodeError:
+        return None
+    return RawJson(raw) if raw.isascii() and not any(map(raw.__contains__, b"\\<>&")) else None
+
+
 def string(value: str | None) -> RawJson:
     """A string as Go writes it; null for None."""
     return NULL if value is None else RawJson(go_string(value).encode())
@@ -238,12 +253,10 @@ def string(value: str | None) -> RawJson:
 
 def string_map(values: Mapping[str, str]) -> RawJson:
     """In byte order of the names, as Go writes a map; null for an empty one."""
+    if plain := if_plain(dict(values) or None):
+        return plain
     names = sorted(values, key=lambda name: name.encode(errors="replace"))
-    return (
-        RawJson(b"{" + b",".join(string(name) + b":" + string(values[name]) for name in names) + b"}")
-        if names
-        else NULL
-    )
+    return RawJson(b"{" + b",".join(string(name) + b":" + string(values[name]) for name in names) + b"}")
 
 
 def boolean(value: bool) -> RawJson:
