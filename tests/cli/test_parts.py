@@ -7,7 +7,7 @@ import pytest
 
 from skep.cli.client import socket_path, state_dir
 from skep.cli.commands import seconds
-from skep.cli.output import Failure, ServerErrors, Table, age, localised
+from skep.cli.output import Failure, ServerErrors, Table, age, localised, moment
 from skep.cli.tables import ADVICE, PROBLEM_STATES, REASON_STATES
 from skep.model.errors import RefusedError, UnavailableError
 from skep.settings import load
@@ -42,8 +42,8 @@ def test_durations(text: str, wanted: float | None) -> None:
 @pytest.mark.parametrize(
     ("given", "wanted"),
     [
-        ("no room; next try at 2026-11-22T06:30:18Z", "no room; next try at 12:00:18"),
-        ("next try at 2026-11-22T06:30:18Z, it says", "next try at 12:00:18, it says"),
+        ("no room; next try at 2026-11-22T06:30:18Z", "no room; next try at 12:00:18 IST"),
+        ("next try at 2026-11-22T06:30:18Z, it says", "next try at 12:00:18 IST, it says"),
         ("the next try at this", "the next try at this"),
         ("next try at some moment of the day", "next try at some moment of the day"),
     ],
@@ -52,9 +52,10 @@ def test_a_moment_in_a_reason_is_told_in_the_time_zone_of_who_reads(
     given: str, wanted: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as there:
-        there.setenv("TZ", "UTC-5:30")
+        there.setenv("TZ", "IST-5:30")
         time.tzset()
         assert localised(given) == wanted
+        assert moment(0) == "1970-01-01 05:30:00+05:30"
     time.tzset()
 
 

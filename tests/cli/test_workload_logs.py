@@ -186,7 +186,7 @@ def test_describe_and_wait_show_the_last_failure(shell: Shell, front: FrontDoubl
         newer.write(text)
     newer.exit(failed=True)
     expected = (
-        "\n\nLast output of the failed container of web.1 on node-a (2027-01-15 08:00:00):\n"
+        "\n\nLast output of the failed container of web.1 on node-a (2027-01-15 08:00:00Z):\n"
         + "".join(f"  {text}\n" for text in (*"123456789", "red     end"))
         + "To see all of it, run `skep workload logs web.000000000003`.\n"
     )

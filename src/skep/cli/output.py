@@ -280,8 +280,8 @@ def age(seconds: float) -> str:
 
 
 def soon(seconds: float, at_s: float) -> str:
-    """Format as `in 40 s (12:03:10)`, in local time. The delay is at least one second."""
-    clock = time.strftime("%H:%M:%S", time.localtime(at_s))
+    """Format as `in 40 s (12:03:10 CET)`, in local time. The delay is at least one second."""
+    clock = time.strftime("%H:%M:%S %Z", time.localtime(at_s))
     if seconds < SOON_S:
         return f"in {max(1, round(seconds))} s ({clock})"
     return f"in {round(seconds / 60)} min ({clock})"
@@ -301,12 +301,14 @@ def localised(text: str) -> str:
         at_s = datetime.fromisoformat(after[:ISO_CHARACTERS]).timestamp()
     except ValueError:
         return text
-    return f"{before}{mark}{time.strftime('%H:%M:%S', time.localtime(at_s))}{after[ISO_CHARACTERS:]}"
+    return f"{before}{mark}{time.strftime('%H:%M:%S %Z', time.localtime(at_s))}{after[ISO_CHARACTERS:]}"
 
 
 def moment(seconds: float) -> str:
-    """Wall time in this user's time zone."""
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(seconds))
+    """Local time as `2026-01-02 15:04:05+01:00`, or with `Z` in UTC. No space comes before the zone, so that scripts
+    find the later columns of a table where they were."""
+    text = time.strftime("%Y-%m-%d %H:%M:%S%z", time.localtime(seconds))
+    return f"{text[:-2]}:{text[-2:]}".replace("+00:00", "Z")
 
 
 def plain(text: str) -> str:

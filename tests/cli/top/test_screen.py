@@ -108,7 +108,7 @@ def test_crowded_cells_account_for_every_replica(count: int, lines: list[str]) -
     assert [text_of(line) for line in glyphs(replicas, 5)] == lines
 
 
-@pytest.mark.parametrize(("left_s", "text"), [(-5, "now"), (0.2, "in 0:01"), (78, "in 1:18"), (3600, "at 07:30")])
+@pytest.mark.parametrize(("left_s", "text"), [(-5, "now"), (0.2, "in 0:01"), (78, "in 1:18"), (3600, "at 07:30 UTC")])
 def test_countdowns(left_s: float, text: str) -> None:
     assert countdown(NOW_S + left_s, NOW_S) == text
 

@@ -1,6 +1,7 @@
 """The pages of `skep top`. Each fills its panes from the state, and divides the screen among them."""
 
 import re
+import time
 from abc import ABC, abstractmethod
 from functools import lru_cache, partial
 
@@ -115,7 +116,8 @@ class OverviewPage(Page):
         if not (any(pane.rows for pane in self.panes) if self.query else state.overview.services):
             lines += self._nothing("Create groups and workloads with `skep apply -f FILE`.", width)
         if (room := height - len(lines) - 2) >= 2 and (events := _events(state, self.query)[:room]):
-            lines.append([(BOLD, f"Recent events that match '{self.query}'" if self.query else "Recent events")])
+            title = f"Recent events that match '{self.query}'" if self.query else "Recent events"
+            lines.append([(BOLD, title), (GREY, time.strftime("  times in %Z"))])
             lines += [label + message for label, message in (event_parts(one, state.now_s) for one in events)]
         return lines
 
@@ -288,7 +290,7 @@ class EventsPage(Page):
         super().__init__(Pane("event"))
 
     def title(self, overview: Overview) -> Line:
-        return [(BOLD, "Recent events"), (GREY, "  `skep events` lists all")]
+        return [(BOLD, "Recent events"), (GREY, time.strftime("  times in %Z; `skep events` lists all"))]
 
     def lines(self, state: State, width: int, height: int) -> list[Line]:
         events = _events(state, self.query)

@@ -123,10 +123,10 @@ def elapsed(seconds: float) -> str:
 
 
 def countdown(at_s: float, now_s: float) -> str:
-    """Format as `in 1:18`, or from an hour on as `at 14:05`."""
+    """Format as `in 1:18`, or from an hour on as `at 14:05 CET`."""
     left_s = math.ceil(at_s - now_s)
     if left_s >= 3600:
-        return time.strftime("at %H:%M" if left_s < 86400 else "on %b %d at %H:%M", time.localtime(at_s))
+        return time.strftime("at %H:%M %Z" if left_s < 86400 else "on %b %d at %H:%M %Z", time.localtime(at_s))
     return f"in {left_s // 60}:{left_s % 60:02}" if left_s > 0 else "now"
 
 
