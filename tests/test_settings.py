@@ -80,7 +80,7 @@ def test_a_file_that_is_named_must_be_readable(tmp_path: Path, text: str | None,
 
 def test_a_file_that_is_not_text_is_refused(tmp_path: Path) -> None:
     file = tmp_path / "s.toml"
-    file.write_bytes(b"\xff\xfe")
+    file.write_bytes(b"\xff\xd8")
     (fault,) = faults({"config": str(file)}, {})
     assert fault.startswith(f"{file}: can't be read: ")
 

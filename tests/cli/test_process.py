@@ -34,7 +34,7 @@ finally:
 """
 OWN = ("client", "commands", "main", "output", "tables")
 ALWAYS = {"__future__", "_json", "_socket", "gc", "skep", "skep.blocking_http", "skep.cli"}
-ALWAYS |= {"skep.discovery", "skep.durations", *(f"skep.cli.{name}" for name in OWN)}
+ALWAYS |= {"skep.discovery", "skep.durations", "skep.user_text", *(f"skep.cli.{name}" for name in OWN)}
 """Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
 
 
@@ -126,7 +126,7 @@ def test_ctrl_c_is_quiet_and_exits_130(shell: Shell, front: FrontDouble, server:
     )
     assert process.stdout is not None
     server.run(front.tell(Event(1, 0.0, "workload/web", "Missing", "first")))
-    assert process.stdout.readline().split() == ["1970-01-01", "00:00:00", "workload/web", "Missing", "first"]
+    assert process.stdout.readline().split() == ["1970-01-01", "00:00:00Z", "workload/web", "Missing", "first"]
     process.send_signal(signal.SIGINT)
     out, err = process.communicate(timeout=20)
     assert (process.returncode, out, err) == (130, "", "")

@@ -1,6 +1,7 @@
 """Specs by the command line: commit and submit, inspect, free and retry, and what is told when nothing or more goes."""
 
 import json
+import os
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -122,7 +123,20 @@ def test_a_workload_of_the_command_line_is_the_spec_that_people_would_write(
     with running(Recording(), socket):
         recording = Shell(socket)
         assert recording.skep("workload", "submit", "web", "--image", "nginx").code == 0
-        options = ("--count", "5", "--cluster", "three", "--env", "A=b c", "--env", "C=", "--publish", "8080:80")
+        options = (
+            "--count",
+            "5",
+            "--cluster",
+            "three",
+            "--env",
+            "A=b c",
+            "--env",
+            "C=",
+            "--env",
+            "PATH",
+            "--publish",
+            "8080:80",
+        )
         assert recording.skep("workload", "submit", "api", "--image", "nginx:1", *options).code == 0
     assert [json.loads(text) for text in sent] == [
         {"Name": "web", "Image": "nginx", "Count": 1},
@@ -131,10 +145,16 @@ def test_a_workload_of_the_command_line_is_the_spec_that_people_would_write(
             "Image": "nginx:1",
             "Count": 5,
             "Cluster": "three",
-            "Env": ["A=b c", "C="],
+            "Env": ["A=b c", "C=", f"PATH={os.environ['PATH']}"],
             "Ports": ["8080:80"],
         },
     ]
+
+
+def test_a_variable_that_is_not_set_is_refused(shell: Shell) -> None:
+    result = shell.skep("workload", "submit", "web", "--image", "nginx", "--env", "NOT_SET")
+    assert result.code == 1
+    assert result.err == "skep: --env NOT_SET: the variable is not set; export it, or write --env NOT_SET=VALUE\n"
 
 
 def test_options_of_a_workload_need_an_image(shell: Shell, web: str) -> None:

@@ -10,6 +10,7 @@ import sys
 from skep.blocking_http import quoted, write_json
 from skep.cli.commands import STACK_FLAG, STACK_OPTIONS
 from skep.cli.output import INDENT, Failure, Refusal, Table, emit, flush, plain, show
+from skep.user_text import decode
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -202,11 +203,13 @@ def _specs(folder: str) -> list[str]:
 def _read(name: str) -> dict[str, str]:
     called = STDIN if name == "-" else name
     try:
-        return {"name": called, "text": _bytes(name).decode()}
+        return {"name": called, "text": decode(_bytes(name))}
     except OSError as error:
         raise Failure(f"can't read {called}: {error.strerror}") from error
     except UnicodeDecodeError as error:
-        raise Failure(f"{called} is not UTF-8 text: {error.reason} at byte {error.start}") from error
+        raise Failure(
+            f"{called} is not {error.encoding[:6].upper()} text: {error.reason} at byte {error.start}"
+        ) from error
 
 
 def _bytes(name: str) -> bytes:
@@ -403,7 +406,8 @@ def submit(
     """Create or update a workload.
 
     Pass a FILE that contains only workloads (- reads stdin), or a NAME with --image. The options --count, --cluster,
-    --env and --publish require --image.
+    --env and --publish require --image. --env NAME takes the value from your environment, which keeps it out of the
+    shell's history.
 
     An update replaces the whole spec, so omitted options such as --count return to their defaults.
 
@@ -453,10 +457,19 @@ def _spec(
         "Image": image,
         "Count": 1 if count is None else count,
         "Cluster": cluster,
-        "Env": list(environment),
+        "Env": list(map(_variable, environment)),
         "Ports": list(ports),
     }
     return write_json({part: value for part, value in parts.items() if value not in (None, [])})
+
+
+def _variable(word: str) -> str:
+    """A name without a value takes this process's value. Skipping an unset one would remove it from the workload."""
+    if "=" in word or not word:
+        return word
+    if word not in os.environ:
+        raise Failure(f"--env {word}: the variable is not set; export it, or write --env {word}=VALUE")
+    return f"{word}={os.environ[word]}"
 
 
 def change_table(found: Iterable[Mapping[str, Any]]) -> Table:

@@ -10,6 +10,7 @@ from _socket import AF_UNIX, SOCK_STREAM, socket
 from skep.blocking_http import ResponseError, exchange, read_json, write_request
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal
 from skep.discovery import NoHomeError, default_state_dir
+from skep.user_text import decode, space_hint
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -116,8 +117,8 @@ def socket_path(socket: str | None, folder: str | None, environ: Mapping[str, st
 def _configured(config: str) -> str:
     """The socket named in the settings file, or an empty string."""
     try:
-        with open(config, encoding="utf-8") as file:
-            text = file.read()
+        with open(config, "rb") as file:
+            text = decode(file.read())
     except (FileNotFoundError, NotADirectoryError, PermissionError):
         return ""
     except (OSError, UnicodeDecodeError) as error:
@@ -129,5 +130,7 @@ def _configured(config: str) -> str:
     try:
         socket = tomllib.loads(text).get("socket", "")
     except tomllib.TOMLDecodeError as error:
-        raise Failure(f"{config} is not TOML: {error}; name the socket with --socket or SKEP_SOCKET") from error
+        raise Failure(
+            f"{config} is not TOML: {error}{space_hint(text)}; name the socket with --socket or SKEP_SOCKET"
+        ) from error
     return os.path.expanduser(socket) if isinstance(socket, str) else ""

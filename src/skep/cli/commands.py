@@ -351,7 +351,7 @@ SUBMIT = (
         completes="cluster",
         help="Cluster to run on. [default: the only cluster]",
     ),
-    Parameter("environment", "--env", metavar="NAME=VALUE", many=True, help="Environment variable. May be repeated."),
+    Parameter("environment", "--env", metavar="NAME[=VALUE]", many=True, help="Environment variable. May be repeated."),
     Parameter("ports", "--publish", metavar="[PORT:]PORT", many=True, help="Port to publish. May be repeated."),
 )
 

@@ -15,6 +15,7 @@ from skep.cli.client import Client, socket_path
 from skep.cli.output import Failure, NoServer, Refusal, ServerErrors, Table, emit, say, show, texts_of
 from skep.discovery import SYSTEM_STATE_DIR
 from skep.quick_imports import quick_imports
+from skep.user_text import decode
 
 # --- serve
 
@@ -165,7 +166,7 @@ def _in_file(config: str) -> frozenset[str]:
     from tomllib import loads  # noqa: PLC0415
 
     file = Path(config)
-    return frozenset(loads(file.read_text(encoding="utf-8"))) if file.exists() else frozenset()
+    return frozenset(loads(decode(file.read_bytes()))) if file.exists() else frozenset()
 
 
 def _shown(value: object) -> str:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from skep.cli.commands import split_commas
 from skep.cli.output import Failure, Refusal, emit, plain
+from skep.user_text import decode
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ def _stack_file(path: str) -> str:
         file.name: file for file in sorted(Path(path).iterdir()) if file.suffix in (".yaml", ".yml") and file.is_file()
     }
     main = next((files[name] for name in DEFAULT_NAMES if name in files), None)
-    candidates = [file for file in files.values() if is_stack_file(file.read_text(errors="replace"))]
+    candidates = [file for file in files.values() if is_stack_file(decode(file.read_bytes(), "replace"))]
     if main is None and not candidates:
         raise Failure(f"{path} contains no stack file such as stack.yml or compose.yaml")
     if main is None and len(candidates) > 1:

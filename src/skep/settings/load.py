@@ -13,6 +13,7 @@ from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, Nod
 from skep.settings.folders import default_state_dir
 from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, node_template_fault, without_password
 from skep.specs.short_forms import duplicates, name_fault
+from skep.user_text import decode, space_hint
 
 
 class Given(NamedTuple):
@@ -381,13 +382,14 @@ def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
 
 def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fault]]:
     try:
-        document = tomllib.loads(config.read_text(encoding="utf-8"))
+        text = decode(config.read_bytes())
+        document = tomllib.loads(text)
     except FileNotFoundError:
         return {}, [Fault("there is no such file", file=str(config))] if named else []
     except (OSError, UnicodeDecodeError) as error:
         return {}, [Fault(f"can't be read: {error}", file=str(config))]
     except tomllib.TOMLDecodeError as error:
-        return {}, [Fault(f"is not TOML: {error}", file=str(config))]
+        return {}, [Fault(f"is not TOML: {error}{space_hint(text)}", file=str(config))]
     allowed = ({row.name for row in _SINGLE} | {"clusters"}) - _NOT_IN_FILE
     faults = [_unknown(name, allowed, config) for name in document if name not in allowed]
     return {name: Given(document[name], name, str(config)) for name in document if name in allowed}, faults

@@ -36,6 +36,7 @@ from skep.specs.json_reader import (
     string_fault,
 )
 from skep.specs.validation import OCTAL, is_file_mode
+from skep.user_text import REPLACE_OR_QUOTE, has_misplaced_space, space_hint
 
 TEXT_MAX = 256 * 1024
 """Characters in one YAML file. ruamel reads ordinary text at 270 kB/s. An unterminated tag takes quadratic time: 1.3 s
@@ -221,11 +222,16 @@ def _line(event: Event) -> int:
 def _events(text: str) -> Iterator[Event]:
     """ruamel's parser events, with errors as UnreadableError. Its scanner looks ahead by at most 1,024 characters."""
     try:
-        yield from YAML(typ="safe", pure=True).parse(text)
+        for event in YAML(typ="safe", pure=True).parse(text):
+            if isinstance(event, ScalarEvent) and event.style is None and has_misplaced_space(event.value):
+                raise UnreadableError(REPLACE_OR_QUOTE, _line(event))
+            yield event
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         told = " ".join(part for part in (error.context, error.problem) if part)
-        raise UnreadableError(f"invalid YAML: {told[:SHOWN_MAX]}", mark.line + 1 if mark else 0) from error
+        raise UnreadableError(
+            f"invalid YAML: {told[:SHOWN_MAX]}{space_hint(text)}", mark.line + 1 if mark else 0
+        ) from error
     except (YAMLError, ValueError, OverflowError) as error:
         first = (str(error).strip() or "unreadable").splitlines()[0]
         raise UnreadableError(f"invalid YAML: {first[:SHOWN_MAX]}", 0) from error

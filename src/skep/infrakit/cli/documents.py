@@ -9,6 +9,7 @@ import sys
 
 from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, read, string, strings
 from skep.infrakit.cli.log import Failure
+from skep.user_text import REPLACE_OR_QUOTE, decode, has_misplaced_space, space_hint
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -26,7 +27,16 @@ def read_document(name: str) -> str:
 
     Raises Failure, with Go's text where InfraKit has one.
     """
-    text = _read(name).removeprefix("\ufeff")
+    text = _read(name)
+    try:
+        return _as_json(text, name)
+    except Failure as error:
+        if REPLACE_OR_QUOTE not in str(error) and (hint := space_hint(text)):
+            raise Failure(f"{error}{hint}") from error
+        raise
+
+
+def _as_json(text: str, name: str) -> str:
     try:
         read(text)
         return text
@@ -46,9 +56,9 @@ def _read(name: str) -> str:
         if name == "-":
             if sys.stdin is None:
                 raise Failure("read /dev/stdin: bad file descriptor")
-            return sys.stdin.buffer.read().decode(errors="replace")
+            return decode(sys.stdin.buffer.read(), "replace")
         with open(name, "rb") as file:
-            return file.read().decode(errors="replace")
+            return decode(file.read(), "replace")
     except ValueError as error:
         raise Failure(f"open {name}: invalid argument") from error
     except IsADirectoryError as error:
@@ -185,11 +195,17 @@ class _Writer:
 def _name(node: Node) -> str:
     if node.id != "scalar" or _tag(node) not in NAMES:
         raise _fault(node, "a key must be a string")
-    return string(node.value)
+    return string(_written(node))
+
+
+def _written(node: Node) -> str:
+    if node.style is None and has_misplaced_space(node.value):
+        raise _fault(node, REPLACE_OR_QUOTE)
+    return str(node.value)
 
 
 def _scalar(node: Node) -> str:
-    tag, value = _tag(node), str(node.value)
+    tag, value = _tag(node), _written(node)
     if tag in TEXTS:
         return string(value)
     if tag in {"null", "bool"}:

@@ -9,16 +9,16 @@ from skep.specs.compose.variables import Variables
 
 _DOTENV_ENTRY = re.compile(
     r"""
-    [ \t]*+ (?:export[ \t]++)? (?P<name>[\w.\-\[\]]++) [ \t]*+
-    (?: [=:] (?: [ \t]*+ ' (?P<single>(?:\\'|[^'])*+) '
-               | [ \t]*+ " (?P<double>(?:\\[\s\S]|[^"\\])*+) "
-               | (?![ \t]*+["']) (?P<unquoted>.*+) ) )?
-    [ \t]*+ (?:\#.*)? (?:\n|\Z)
+    [ \t\xa0]*+ (?:export[ \t\xa0]++)? (?P<name>[\w.\-\[\]]++) [ \t\xa0]*+
+    (?: [=:] (?: [ \t\xa0]*+ ' (?P<single>(?:\\'|[^'])*+) '
+               | [ \t\xa0]*+ " (?P<double>(?:\\[\s\S]|[^"\\])*+) "
+               | (?![ \t\xa0]*+["']) (?P<unquoted>.*+) ) )?
+    [ \t\xa0]*+ (?:\#.*)? (?:\n|\Z)
     | (?P<other>.*) \n*
     """,
     re.VERBOSE,
 )
-_COMMENT = re.compile(r"[ \t]#")
+_COMMENT = re.compile(r"[ \t\xa0]#")
 _ESCAPE = re.compile(r'\\([nrt"\\$])')
 _ESCAPED = {"n": "\n", "r": "\r", "t": "\t", "$": "$$"}
 _QUOTED = re.compile(r"""(["']).*\1""")
@@ -54,7 +54,7 @@ def parse_env_file(text: str, file: str, report: Report) -> Iterator[tuple[str, 
         if not (name or equals) or name.startswith("#"):
             continue
         place = Place(file, number)
-        if not name or " " in name or "\t" in name:
+        if not name or name.split() != [name]:
             report.error(place, "expected NAME=VALUE, without export and without spaces before the =")
             continue
         value = value.removesuffix("\r")

@@ -14,6 +14,7 @@ from ruamel.yaml.scanner import Scanner, ScannerError
 from ruamel.yaml.tokens import ScalarToken
 
 from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, YAML_LINES, Place, Report
+from skep.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, no_break_line
 
 DEPTH_MAX = 32
 """The deepest key of the Compose format is at level 9."""
@@ -24,7 +25,6 @@ _TOO_DEEP = f"a stack file may have at most {DEPTH_MAX} levels"
 _STANDARD_TAG = "tag:yaml.org,2002:"
 _NULL = frozenset({"", "~", "null", "Null", "NULL"})
 _INDENT_OR_TAB = re.compile(r"^([ \t]++)(?![#\n\0])|\t", re.MULTILINE)
-_NO_BREAK_SPACE = re.compile(r"(?:^ *+-?|:)\xa0", re.MULTILINE)
 _BREAKS = "\r\n\x85\u2028\u2029"
 _WORDS = (rf"(?:[^\0 \t{_BREAKS}:{ends}]++|:(?![\0 \t{_BREAKS}]))++" for ends in ("", r",\[\]{}"))
 _BLOCK_PLAIN, _FLOW_PLAIN = (re.compile(rf"{word}(?:[ \t]++(?!#){word})*+") for word in _WORDS)
@@ -66,8 +66,8 @@ def parse(text: str, file: str, report: Report) -> Node | None:
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         report.error(Place(file, mark.line + 1 if mark else 0), f"invalid YAML: {_problem(error)}")
-        if space := _NO_BREAK_SPACE.search(text):
-            report.error(Place(file, text.count("\n", 0, space.end()) + 1), "replace the no-break space with a space")
+        if line := no_break_line(text):
+            report.error(Place(file, line), REPLACE_SPACE)
     except ReaderError as error:
         report.error(Place(file, text.count("\n", 0, error.position) + 1), "invalid YAML: control character")
     except (YAMLError, ValueError, OverflowError, AssertionError):
@@ -216,6 +216,8 @@ class _TreeBuilder:
         if isinstance(event, events.ScalarEvent):
             plain = event.style is None and tag in ("", RESET, OVERRIDE, f"{_STANDARD_TAG}int", f"{_STANDARD_TAG}null")
             node = Node(None if plain and event.value in _NULL else event.value, place.line, plain, tag)
+            if event.style is None and has_misplaced_space(event.value):
+                self._report.abort(Place(self._file, _line(event)), REPLACE_OR_QUOTE)
             if event.style == '"' and _INVALID_ESCAPE.search(event.value):
                 self._report.error(place, "must not contain a NUL character or a surrogate")
                 node = Node("", place.line, invalid=True)
