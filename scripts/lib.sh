@@ -103,6 +103,20 @@ install_web_tools() {
 # --- Debian packages --------------------------------------------------------------------------------------------
 
 apt_updated=
+apt_wait_s=600
+
+# run_apt LOG ARGUMENT…: runs apt-get, and waits while another program holds one of its locks, as in a cloud machine's
+# first minutes. DPkg::Lock::Timeout would not cover the locks of the package lists and the downloads.
+run_apt() {
+  local log=$1 deadline=$((SECONDS + apt_wait_s)) told=
+  shift
+  until LC_ALL=C DEBIAN_FRONTEND=noninteractive apt-get -q "$@" >"$log" 2>&1; do
+    if ! grep -q 'Could not get lock' "$log" || ((SECONDS >= deadline)); then return 1; fi
+    [[ -n $told ]] || say "Waiting up to $apt_wait_s s for another program to finish with apt"
+    told=yes
+    sleep 2
+  done
+}
 
 # need_packages PACKAGE…: installs the packages as root. For other users, prints the command and exits.
 need_packages() {
@@ -112,10 +126,10 @@ need_packages() {
   local log
   log=$(mktemp)
   if [[ -z $apt_updated ]]; then
-    apt-get -q update >"$log" 2>&1 || { cat "$log" >&2; die "apt-get update failed; its output is above."; }
+    run_apt "$log" update || { cat "$log" >&2; die "apt-get update failed; its output is above."; }
     apt_updated=yes
   fi
-  DEBIAN_FRONTEND=noninteractive apt-get -q install -y --no-install-recommends "$@" >"$log" 2>&1 ||
+  run_apt "$log" install -y --no-install-recommends "$@" ||
     { cat "$log" >&2; die "The packages $* could not be installed; apt-get's output is above."; }
   rm -f "$log"
 }

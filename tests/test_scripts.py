@@ -35,13 +35,20 @@ def bash(code: str, **env: str) -> subprocess.CompletedProcess[str]:
     )
 
 
+IMAGES = [
+    {"Id": "sha256:1", "RepoTags": ["skep/web:1"], "Labels": {"skep.image": "example"}, "Size": 2_000_000},
+    {"Id": "sha256:2", "RepoTags": None, "Labels": {"skep.image": "node"}, "Size": 203_000_000},
+    {"Id": "sha256:3", "RepoTags": ["nginx:1"], "Labels": None, "Size": 90_000_000},
+]
+
+
 class _Engine(http.server.BaseHTTPRequestHandler):
-    """An Engine that knows only /info."""
+    """An Engine that knows only /info and its images."""
 
     info: dict[str, str]
 
     def do_GET(self) -> None:
-        body = json.dumps(self.info).encode()
+        body = json.dumps(IMAGES if self.path == "/images/json" else self.info).encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -372,17 +379,39 @@ def test_down_names_the_links_to_infrakits_programs_too(tmp_path: Path) -> None:
     assert _down(tmp_path, []).stdout.endswith("the installed packages and the directories .venv and build.\n")
 
 
+def test_down_names_the_images_that_stay(tmp_path: Path) -> None:
+    skep = tmp_path / "checkout" / ".venv" / "bin" / "skep"
+    skep.parent.mkdir(parents=True)
+    skep.symlink_to(shutil.which("true") or "")
+    with engine(tmp_path / "docker.sock", "Debian"):
+        run = _down(tmp_path, [])
+    assert (run.returncode, run.stderr) == (0, "")
+    assert "Kept 205 MB of images" in run.stdout
+    assert "docker image rm sha256:2 skep/web:1\n" in run.stdout
+
+
+@pytest.mark.parametrize(
+    ("error", "wait_s", "calls"), [("Could not get lock", 600, 3), ("Could not get lock", 0, 1), ("No space", 600, 1)]
+)
+def test_apt_is_tried_again_only_while_it_is_locked(tmp_path: Path, error: str, wait_s: int, calls: int) -> None:
+    stubs = f'calls=0; sleep() {{ :; }}; apt-get() {{ echo "E: {error}"; ((++calls == 3)); }}; apt_wait_s={wait_s}'
+    run = bash(f'{stubs}\nrun_apt {tmp_path}/log update && echo done\necho "$calls"')
+    assert run.stdout.splitlines()[-1] == str(calls)
+    assert (run.stdout.count("Waiting up to 600 s"), run.stdout.count("done")) == ((1, 1) if calls == 3 else (0, 0))
+
+
 def _down(tmp_path: Path, files: Sequence[str]) -> subprocess.CompletedProcess[str]:
     """Of a checkout with nothing else in it, where a controller left these files in its state directory."""
     checkout, state = tmp_path / "checkout", tmp_path / "s"
     checkout.mkdir(exist_ok=True)
     for name in ("scripts", ".venv"):
-        (checkout / name).symlink_to(ROOT / name)
+        if not (checkout / name).exists():
+            (checkout / name).symlink_to(ROOT / name)
     for file in ["secret.key", "skep.sock", *files]:
         (state / file).parent.mkdir(parents=True, exist_ok=True)
         (state / file).touch()
     environ = {name: value for name, value in os.environ.items() if not name.startswith(("DOCKER_", "SKEP_"))}
-    environ |= {"SKEP_STATE_DIR": str(state), "DOCKER_HOST": f"unix://{tmp_path}/none.sock"}
+    environ |= {"SKEP_STATE_DIR": str(state), "DOCKER_HOST": f"unix://{tmp_path}/docker.sock"}
     down = checkout / "scripts" / "down"
     return subprocess.run([down], env=environ, capture_output=True, text=True, timeout=60, check=False)
 
