@@ -4,7 +4,7 @@ services:
   swarm-cluster-state-manager:
     image: skep/swarm-cluster-state-manager
     volumes:
-      - /etc/docker:/etc/docker
+      - /etc/docker:/etc/docker:ro
       - state:/var/lib/skep
     command: |
       --addr=0.0.0.0:2476

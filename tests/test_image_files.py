@@ -23,13 +23,13 @@ NAME = "swarm-cluster-state-manager"
 
 
 def test_the_compose_file_is_that_of_the_reference_document() -> None:
-    """But for the key that Compose wants today, our image, the one port, and a file system that is read only."""
+    """It differs in the key that Compose wants today, the image, the port, and its read-only mounts."""
     ours, theirs = yaml("docker-compose.yml"), yaml("tests/data/compose-of-2015.yml")
     service, expected = ours["services"][NAME], theirs[NAME]
     assert list(ours["services"]) == list(theirs)
     changed = {
         "image": "skep/swarm-cluster-state-manager",
-        "volumes": [*expected["volumes"], "state:/var/lib/skep"],
+        "volumes": [*(f"{one}:ro" for one in expected["volumes"]), "state:/var/lib/skep"],
         "command": expected["command"].replace("3476", "2476"),
         "ports": ["2476:2476"],
     }
