@@ -142,6 +142,42 @@ def test_the_first_status_needs_no_heavy_modules(tmp_path: Path, dead_port: int)
     assert [name for name in HEAVY if name in modules] == []
 
 
+LIBRARIES_SPEAK = """
+import logging, warnings
+from skep.logs import configure
+configure("info", "json")
+logging.getLogger("asyncio").error("Task exception was %s retrieved", "never", exc_info=ValueError("x"))
+warnings.warn("an old call")
+"""
+
+
+def test_lines_of_libraries_have_the_format_of_the_log() -> None:
+    run = subprocess.run([sys.executable, "-c", LIBRARIES_SPEAK], capture_output=True, text=True, check=True)
+    error, warning = map(json.loads, run.stderr.splitlines())
+    assert (error["level"], error["logger"], error["event"]) == (
+        "error",
+        "asyncio",
+        "Task exception was never retrieved",
+    )
+    assert "ValueError: x" in error["exception"]
+    assert (warning["level"], warning["event"]) == ("warning", "an old call")
+
+
+def test_malformed_requests_are_debug_lines_in_json(tmp_path: Path, dead_port: int) -> None:
+    flags = ("--cluster", f"lab=tcp://127.0.0.1:{dead_port}", "--log-format", "json", "--log-level", "debug")
+    upgrade = b"GET /healthz HTTP/1.1\r\nHost: a\r\nConnection: upgrade\r\nUpgrade: h2c\r\n\r\n"
+    with served(tmp_path, *flags) as server:
+        for request in (b"nonsense\r\n\r\n", upgrade):
+            with socket.socket(socket.AF_UNIX) as client:
+                client.connect(str(tmp_path / "skep.sock"))
+                client.sendall(request)
+                assert client.recv(100).startswith(b"HTTP/1.1 ")
+    assert server.process.stdout
+    lines = [line for line in map(json.loads, server.process.stdout) if "logger" in line]
+    assert {line["level"] for line in lines} == {"debug"}
+    assert lines[0]["event"] == "Invalid HTTP request received."
+
+
 def test_without_an_engine_it_serves_the_clusters_of_the_settings(tmp_path: Path, dead_port: int) -> None:
     with served(tmp_path, "--cluster", f"lab=tcp://127.0.0.1:{dead_port}") as server:
         code, said = server.run("apply", "-f", "-", document=group("instance-docker", 1))

@@ -6,6 +6,7 @@ Servers write it with structlog. Plugin programs write the same console text dir
 import logging
 import sys
 import traceback
+import warnings
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
@@ -77,6 +78,21 @@ def bounded(logger: object, method: str, event: "EventDict") -> "EventDict":
     return event
 
 
+class _LibraryLines(logging.Handler):
+    """Writes the warnings and errors of libraries, such as asyncio and uvicorn, in the log's format."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        write = log.error if record.levelno > logging.WARNING else log.warning
+        if record.name.startswith("uvicorn") and record.levelno == logging.WARNING:
+            write = log.debug  # a malformed request: its client gets the error, and must not be able to fill the log
+        error = {"exc_info": record.exc_info[1]} if record.exc_info else {}
+        write(record.getMessage(), logger=record.name, **error)
+
+
+def _log_warning(message: Warning | str, category: type[Warning], *place: object, **rest: object) -> None:
+    log.warning(str(message), logger=category.__name__)
+
+
 def configure(level: str, format: str, wording: "Sequence[Processor]" = ()) -> None:
     """`level` as in logging (info, debug, …); `format` is console or json. Lines go to standard error.
 
@@ -102,3 +118,5 @@ def configure(level: str, format: str, wording: "Sequence[Processor]" = ()) -> N
         wrapper_class=structlog.make_filtering_bound_logger(number),
         logger_factory=structlog.PrintLoggerFactory(sys.stderr),
     )
+    logging.lastResort = _LibraryLines(logging.WARNING)
+    warnings.showwarning = _log_warning  # type: ignore[assignment]
