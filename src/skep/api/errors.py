@@ -2,7 +2,6 @@
 
 import secrets
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, cast
 
 import structlog
@@ -16,6 +15,7 @@ from starlette.routing import compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.schemas import answer
+from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
     Fault,

@@ -3,7 +3,6 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
 
 from fastapi import APIRouter, Response
 from fastapi.responses import PlainTextResponse
@@ -15,6 +14,7 @@ from prometheus_client.registry import Collector
 from skep.api.control_plane_api import ControlPlaneApi, Info
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT
 from skep.api.events import newest_event
+from skep.model.dataclass import dataclass
 from skep.model.views import ClusterView, KeyView
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")

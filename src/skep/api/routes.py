@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from fastapi import APIRouter, Depends, FastAPI, Query, Request, Response
@@ -42,6 +41,7 @@ from skep.api.schemas import (
 from skep.api.server import BodyLimit
 from skep.api.session import session_router
 from skep.api.web_server import WebServer
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotReadyError
 from skep.model.overview import ProblemView
 from skep.model.spec import Key, Kind

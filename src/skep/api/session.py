@@ -1,7 +1,6 @@
 """The routes that describe the client's session and create links to the web page."""
 
 import socket
-from dataclasses import dataclass
 from typing import Literal
 
 from fastapi import APIRouter, Request
@@ -11,6 +10,7 @@ from skep.api.control_plane_api import ControlPlaneApi, may_change, who
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import LinkBody, StrictRoute, answer
 from skep.api.web_server import FLAG, WebServer
+from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError
 
 

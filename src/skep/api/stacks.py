@@ -6,7 +6,7 @@ import errno
 import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from fastapi import APIRouter, Header, Query, Request
@@ -27,6 +27,7 @@ from skep.api.schemas import (
     answer,
     answers,
 )
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage

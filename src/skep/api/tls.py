@@ -9,7 +9,6 @@ import time
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -23,6 +22,7 @@ from skep.api.errors import Problem
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.web_files import WebFiles
 from skep.files import Stamps, stamps, unreadable
+from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import listen_address
 

@@ -8,13 +8,13 @@ another object uses.
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from ipaddress import ip_address
 
 from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import GROUP_TAG
 from skep.controller.repository import SpecCatalog
+from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind
 from skep.model.errors import (
     Fault,

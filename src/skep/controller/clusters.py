@@ -7,11 +7,12 @@ A Swarm formed by a manager group has the stored document `cluster/NAME`, which 
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import REPLACE_TAG, fingerprint, made_of, replace_sha
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, NotReadyError, SkepError
 from skep.model.machine import InstanceDescription, Membership

@@ -5,7 +5,7 @@ for the reconciler to carry the change out.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -16,6 +16,7 @@ from skep.controller.repository import Author, EventLog, OtherGenerationError, S
 from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
 from skep.controller.stacks.history import retried, rotated_objects
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, Role

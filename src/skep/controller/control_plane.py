@@ -11,7 +11,7 @@ refer to docs/reference/semantics.md.
 import asyncio
 import random
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import TYPE_CHECKING
 
 from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
@@ -49,6 +49,7 @@ from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
 from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
 from skep.controller.workloads import WorkloadBackend
+from skep.model.dataclass import dataclass
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult
 from skep.model.logs import LogOptions

@@ -7,11 +7,12 @@ proves that an engine is reachable.
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from math import inf
 from urllib.parse import urlsplit
 
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import NotFoundError, SkepError
 from skep.ports import Clock, Engine, Engines

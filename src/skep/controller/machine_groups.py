@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from skep.controller import machine_identity
 from skep.controller.admission import SWARM_TAG
@@ -13,6 +13,7 @@ from skep.controller.clusters import ClusterRegistry, Place, Topology, removed_f
 from skep.controller.join_tokens import TokenRotation
 from skep.controller.revisions import apply_pause, as_settled
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth

@@ -15,7 +15,7 @@ import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Literal
 from weakref import WeakValueDictionary
 
@@ -26,6 +26,7 @@ from skep.controller.ledger import Observation, Outcome
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError
 from skep.model.plan import ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key

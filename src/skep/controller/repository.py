@@ -9,7 +9,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from itertools import islice
 from typing import TypeVar
 from weakref import WeakValueDictionary
@@ -19,6 +19,7 @@ import msgspec
 from skep.controller import ledger
 from skep.controller.revisions import attribution, kept
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
     NotFoundError,

@@ -7,10 +7,11 @@ import hashlib
 import json
 from asyncio.subprocess import DEVNULL, PIPE
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
+from skep.model.dataclass import dataclass
 from skep.ports import Clock
 
 DOCKER_HUB = "https://index.docker.io/v1/"

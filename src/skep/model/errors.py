@@ -1,7 +1,8 @@
 """Error types, distinguished by how the caller should react."""
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from skep.model.dataclass import dataclass
 
 TEXT_MAX = 4000
 """Longest external error text shown, in characters. Normal errors of engines, registries and plugins are shorter."""

@@ -1,6 +1,8 @@
 """A command that runs in an existing container, and its result."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from skep.model.dataclass import dataclass
 
 STDOUT, STDERR = 1, 2
 

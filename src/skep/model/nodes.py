@@ -5,9 +5,9 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 
+from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 
 DRAIN_LABEL = "skep.drain"

@@ -1,9 +1,10 @@
 """The networks, configs and secrets of stacks, as they exist on a cluster."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal
 
+from skep.model.dataclass import dataclass
 from skep.model.json import JsonObject
 
 DataKind = Literal["config", "secret"]

@@ -5,8 +5,9 @@ replicas there, and its group's repair.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from skep.model.dataclass import dataclass
 from skep.model.nodes import Drain
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
 from skep.model.state import Life, Role

@@ -8,8 +8,9 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from skep.model.dataclass import dataclass
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
 from skep.model.stack_objects import VERSION_LABEL, ClusterObject, DataKind, ObjectRef

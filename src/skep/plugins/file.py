@@ -13,7 +13,7 @@ import struct
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 from pathlib import Path
 
@@ -21,6 +21,7 @@ import msgspec
 
 from skep.files import write_atomically
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec

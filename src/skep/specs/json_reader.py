@@ -7,10 +7,11 @@ import json
 import re
 from bisect import bisect_left
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
 from typing import NewType
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault
 from skep.model.json import Json, RawJson
 

@@ -11,7 +11,7 @@ import json
 import re
 import types
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from difflib import get_close_matches
 from functools import cache
 from typing import Annotated, TypeVar, Union, get_args, get_origin
@@ -20,6 +20,7 @@ from msgspec import Meta, structs
 from pydantic_core import ErrorDetails, ValidationError
 
 from skep.durations import parse_duration
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value

@@ -3,11 +3,11 @@
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 import apsw
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.store.sqlite import BUSY_TIMEOUT_MS, MIGRATIONS, check_library, copy_database, put_in_place
 from skep.store.state_dir import KEY_FILE, StateLock

@@ -6,13 +6,14 @@ The planner uses monotonic time. Its times are stored as wall time and converted
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
 from itertools import takewhile
 from typing import Any, TypeVar, get_type_hints
 
 import msgspec
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec

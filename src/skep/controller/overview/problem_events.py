@@ -2,8 +2,8 @@
 
 import math
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
+from skep.model.dataclass import dataclass
 from skep.model.overview import Attention, ProblemView
 from skep.planner.object_problems import listing
 from skep.planner.problems import is_same_cause

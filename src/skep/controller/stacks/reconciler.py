@@ -8,7 +8,7 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from weakref import WeakValueDictionary
 
 from skep.controller.preview import change_of
@@ -22,6 +22,7 @@ from skep.controller.stacks.views import with_services
 from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.views import key_view
 from skep.logs import log
+from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.spec import Key
 from skep.model.state import Deploy, Record, ServiceImage

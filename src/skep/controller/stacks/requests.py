@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from skep.controller.repository import SpecCatalog, require_generation, with_revision
 from skep.controller.revisions import fields
@@ -14,6 +14,7 @@ from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.workloads import CONTAINERS
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision

@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.engines import StaticClusters
@@ -12,6 +12,7 @@ from skep.controller.stacks.history import stack_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.stacks.workloads import workloads_of
 from skep.controller.workloads import CONTAINERS
+from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, Service
 from skep.model.errors import NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec

@@ -8,12 +8,13 @@ import ipaddress
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import lru_cache
 from typing import Literal
 
 import msgspec
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, RejectedError
 from skep.model.json import RawJson
 from skep.model.spec import Allocation

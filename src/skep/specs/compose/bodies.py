@@ -1,8 +1,9 @@
 """Conventions that all request bodies share: omitted empty fields, and the stack's names and label."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from skep.model.dataclass import dataclass
 from skep.model.json import Json
 from skep.model.stack import NAMESPACE_LABEL
 from skep.specs.compose.report import CHARACTERS, Place, Report

@@ -3,8 +3,9 @@
 import codecs
 import posixpath
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from skep.model.dataclass import dataclass
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
 
 STDIN = "-"

@@ -3,9 +3,10 @@
 import posixpath
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import reduce
 
+from skep.model.dataclass import dataclass
 from skep.specs.compose.env_files import parse_dotenv, parse_env_file
 from skep.specs.compose.host import STDIN, Files, Host, absolute
 from skep.specs.compose.merge import FILE_BACKED, OBJECT_KINDS, ComposeMerger, DockerMerger

@@ -4,9 +4,10 @@ import base64
 import copy
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any
 
+from skep.model.dataclass import dataclass
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents, StackData
