@@ -33,7 +33,7 @@ MAY_IMPORT = {
     "api": _BASE,
     "docker": _BASE | {"http_client"},
     "controller": _BASE | {"planner", "node_drain", "store.documents"},
-    "infrakit": _CORE | {"discovery"},
+    "infrakit": _CORE | {"discovery", "durations", "quick_imports"},
     "daemon": _CORE | {"infrakit", "certificates"},
     "state_manager": _CORE | {"daemon", "quick_imports"},
     "cli": _LIGHT | {"quick_imports"},

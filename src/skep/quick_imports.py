@@ -17,7 +17,7 @@ def quick_imports() -> Iterator[None]:
     gc.disable()
     try:
         _import_structlog()
-        _import_aiohttp()
+        import_aiohttp()
         _import_fastapi()
         yield
     finally:
@@ -36,7 +36,7 @@ def _import_structlog() -> None:
         del sys.modules["rich"]
 
 
-def _import_aiohttp() -> None:
+def import_aiohttp() -> None:
     """aiohttp parses the system's CAs for its default TLS context. skep gives every TLS connection its own context."""
     before = os.environ.get("SSL_CERT_FILE")
     os.environ["SSL_CERT_FILE"] = os.devnull

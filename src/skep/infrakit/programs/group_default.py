@@ -22,6 +22,7 @@ from skep.controller.event_watch import Wakeups
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import Duration, default_folder, plugin_command, run
+from skep.infrakit.programs.state_folder import state_folder
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import group_methods, rpc_app
 from skep.model.errors import BugError
@@ -69,7 +70,8 @@ class NoSecrets:
     "--state-dir",
     type=click.Path(path_type=Path),
     default=None,
-    help="State directory. Each process needs its own.  [default: ~/.infrakit/skep/NAME]",
+    help="State directory. Each process needs its own.  "
+    "[default: ~/.infrakit/skep/NAME, with a suffix for each INFRAKIT_PLUGINS_DIR]",
 )
 @click.option(
     "--max-parallel",
@@ -95,12 +97,13 @@ def main(
 ) -> None:
     """Serve until stopped."""
     keeps = store == "sqlite" or (store is None and name != STATELESS)
-    folder = state_dir or default_folder(f"skep/{name}", "--state-dir")
+    usual = (state_dir or default_folder(f"skep/{name}", "--state-dir")) if keeps else None
     options = replace(_options(poll_interval, max_parallel or BURST_MAX), own_machine=self_logical_id)
 
     async def serve(stack: AsyncExitStack, stop: asyncio.Event) -> Application:
         clock = SystemClock()
-        kept: Store = SqliteStore(folder / "skep.db") if keeps else MemoryStore()
+        folder = usual and (state_dir or state_folder(usual, plugins_folder(os.environ)))
+        kept: Store = SqliteStore(folder / "skep.db") if folder else MemoryStore()
         stack.push_async_callback(kept.close)
         plugins = PluginFolder(plugins_folder(os.environ))
         stack.push_async_callback(plugins.close)

@@ -8,13 +8,13 @@ from pathlib import Path
 import click
 
 from skep.clock import SystemClock
-from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
-from skep.docker.routes import Access, check_for_machines, docker_folder, find_engine, host_tls
 from skep.infrakit.plugin_server import Application
+from skep.infrakit.programs.engines import ProgramEngines
 from skep.infrakit.programs.program import default_folder, plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.docker.instances import DockerInstances
+from skep.quick_imports import import_aiohttp
 from skep.settings.folders import home_or_root
 from skep.store.state_dir import StateLock, check_alone
 
@@ -45,10 +45,13 @@ def main(name: str, log: int, host: str, controller: str, state_dir: Path | None
 
 
 async def _instances(stack: AsyncExitStack, folder: Path, host: str, controller: str, image: str) -> DockerInstances:
+    import_aiohttp()
+    from skep.docker.routes import check_for_machines, find_engine, host_tls  # noqa: PLC0415 - imports aiohttp
+
     home, clock = home_or_root(), SystemClock()
     endpoint = find_engine(host, os.environ, home, folder)
     tls = host_tls(os.environ, home) if endpoint.startswith("tcp://") else None
-    engines = DockerEngines(access=Access({endpoint: tls} if tls else {}, docker_folder(os.environ, home)))
+    engines = ProgramEngines({endpoint: tls} if tls else {})
     stack.push_async_callback(engines.close)
     engine = engines.engine(endpoint)
     await check_for_machines(engine)

@@ -10,12 +10,11 @@ from typing import Any
 import click
 
 from skep.clock import SystemClock
-from skep.docker.engine import DockerEngines
-from skep.docker.routes import Access, docker_folder
 from skep.infrakit.manager import Manager
 from skep.infrakit.manager_state import FileGroupStore, FileLeadership, SwarmGroupStore, SwarmLeadership
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.ports import GroupStore, Leadership
+from skep.infrakit.programs.engines import ProgramEngines
 from skep.infrakit.programs.program import (
     DEFAULT_HOST,
     SETTINGS,
@@ -32,7 +31,7 @@ from skep.infrakit.programs.program import (
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.infrakit.rpc_server import group_methods, rpc_app
 from skep.model.errors import Fault, InvalidError
-from skep.settings.folders import home_or_root, plugins_folder
+from skep.settings.folders import plugins_folder
 
 Backing = Callable[[AsyncExitStack], tuple[Leadership, GroupStore]]
 """Builds a mode's leadership and store, and registers their cleanup on the stack."""
@@ -127,9 +126,7 @@ def swarm_mode(
     files = tls_files(tlscacert, tlscert, tlskey, tlsverify)
 
     def backing(stack: AsyncExitStack) -> tuple[Leadership, GroupStore]:
-        engines = DockerEngines(
-            access=Access({host: files} if files else {}, docker_folder(os.environ, home_or_root()))
-        )
+        engines = ProgramEngines({host: files} if files else {})
         stack.push_async_callback(engines.close)
         engine = engines.engine(host)
         return SwarmLeadership(engine), SwarmGroupStore(engine)

@@ -13,12 +13,12 @@ from typing import Any
 import click
 
 from skep import __version__
+from skep.durations import parse_duration
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
 from skep.logs import log
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError
 from skep.settings.folders import home_folder, plugins_folder
-from skep.specs.validation import duration_s
 
 LEVELS = ("critical", "critical", "error", "warning", "info", "debug")
 """Go's panic, fatal, error, warn, info and debug, by their numbers."""
@@ -125,6 +125,7 @@ def run(name: str, level: int, serve: Serve) -> None:
     The socket is claimed first, so that a second program with the same name changes nothing.
     """
     log.write_directly(LEVELS[level])
+    gc.freeze()  # imported objects live as long as the process
     try:
         asyncio.run(_run(name, serve))
     except Exception as error:  # the traceback is shown only with --log 5
@@ -207,11 +208,9 @@ class Duration(click.ParamType[float]):
         """Parses the flag's value."""
         if isinstance(value, float):
             return value
-        try:
-            seconds = duration_s(str(value))
-        except ValueError:
+        seconds = parse_duration(str(value))
+        if seconds is None:
             self.fail(f"{value!r} is not a duration such as 10s, 1m30s or 500ms", param, ctx)
-        assert isinstance(seconds, float)
         if seconds < self.min_s:
             self.fail(f"{value!r} is less than 10ms", param, ctx)
         return seconds
