@@ -59,6 +59,7 @@ from skep.model.views import (
 from skep.specs.parse import SourceFile, prepared
 from skep.specs.short_forms import IMAGE_MAX, NAME_MAX
 from skep.specs.validation import COUNT_MAX
+from skep.user_text import decode
 
 # --- Parsing
 
@@ -195,7 +196,7 @@ def state_manager_router(front: ControlPlaneApi, reading: FileParser) -> APIRout
 
 async def _text(request: Request) -> str:
     try:
-        return (await request.body()).decode()
+        return decode(await request.body())
     except UnicodeDecodeError as error:
         raise InvalidError([Fault("the body is not UTF-8 text")]) from error
 

@@ -1,12 +1,12 @@
 """Access to files and environment variables. The caller supplies both, so the reader itself does no I/O."""
 
-import codecs
 import posixpath
 from collections.abc import Callable, Mapping
 from dataclasses import field
 
 from skep.model.dataclass import dataclass
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
+from skep.user_text import decode
 
 STDIN = "-"
 FILE_BYTES_MAX = 1024 * 1024
@@ -62,13 +62,12 @@ class Files:
         return content
 
     def text(self, path: str, place: Place, *, required: bool = True) -> str | None:
-        """The text of a file in UTF-8, or in UTF-16 with a byte order mark as PowerShell writes it."""
+        """The text of a file, with LF as its line ending."""
         content = self.content(path, place, required=required)
         if content is None:
             return None
-        encoding = "utf-16" if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
         try:
-            return content.decode(encoding).replace("\r\n", "\n")
+            return decode(content).replace("\r\n", "\n")
         except UnicodeDecodeError as error:
             line = content.count(b"\n", 0, error.start) + 1
             self._report.error(Place(self.name(path), line), "invalid character; save the file as UTF-8")
