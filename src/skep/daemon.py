@@ -181,7 +181,10 @@ def _certificates(settings: Settings) -> Certificates | None:
     """Loads the server's TLS files. Raises RefusedError if they are unusable."""
     if not settings.tls_listen:
         return None
-    return Certificates(ServerFiles(settings.tls_cert, settings.tls_key, settings.tls_client_ca))
+    from skep.certificates.folder import check_for_servers  # noqa: PLC0415 - slow to import
+
+    files = ServerFiles(settings.tls_cert, settings.tls_key, settings.tls_client_ca)
+    return Certificates(files, check_use=check_for_servers)
 
 
 async def _serve_api(

@@ -18,6 +18,7 @@ import structlog
 
 from skep.api.access import Role, TlsPeer, tls_peer
 from skep.api.tls import HANDSHAKES_MAX, HOSTS_MAX, Certificates, Refusals, ServerFiles, handshake_fault, server_context
+from skep.certificates.folder import check_for_servers
 from skep.model.errors import RefusedError
 from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import DEADLINE_S
@@ -437,6 +438,15 @@ def test_half_a_renewal_is_told_and_the_old_certificates_stay(
     Path(server.own.cert).write_bytes(kept)
     assert server.ask(ann, "GET", "/status").status == 200
     assert told[-1]["event"] == "certificates were renewed"
+
+
+def test_a_renewal_with_a_client_certificate_is_not_loaded(tmp_path: Path, told: list[dict[str, object]]) -> None:
+    files = _files(tmp_path)
+    certificates = Certificates(files, 0, check_for_servers)
+    before = certificates.context()
+    TestAuthority(tmp_path / "new").issue(Subject("ann"), to=Pair(files.cert, files.key))
+    assert certificates.context() is before
+    assert "is for clients only" in str(told[-1]["reason"])
 
 
 def _files(folder: Path) -> ServerFiles:

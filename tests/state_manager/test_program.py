@@ -21,6 +21,7 @@ from click.testing import CliRunner
 from skep.model.engine import TlsFiles
 from skep.model.errors import InvalidError
 from skep.state_manager import Flags, main, reference_words, settings_of
+from tests.api.tls_certificates import Subject, TestAuthority
 from tests.certificates.samples import server, with_ca
 from tests.e2e.waiting import eventually
 from tests.engines.certificates import Authority
@@ -220,6 +221,18 @@ def test_a_certificate_for_servers_alone_is_told_at_the_start_where_an_engine_wo
     )
     assert end.returncode == 1
     assert f"cluster swarm: the certificate {made}/cert.pem is for servers only" in end.stderr
+
+
+def test_a_certificate_for_clients_alone_is_refused_as_the_servers(tmp_path: Path) -> None:
+    authority = TestAuthority(tmp_path / "certs")
+    own = authority.issue(Subject("ann"))
+    flags = (f"--tlscacert={authority.ca}", f"--tlscert={own.cert}", f"--tlskey={own.key}")
+    command = [*PROGRAM, *flags, "--swarm-manager=tcp://127.0.0.1:1"]
+    end = subprocess.run(
+        command, env=environment(tmp_path), capture_output=True, text=True, timeout=WITHIN_S, check=False
+    )
+    assert end.returncode == 1
+    assert f"the certificate {own.cert} is for clients only" in end.stderr
 
 
 @pytest.mark.parametrize(

@@ -162,12 +162,18 @@ class Certificates:
 
     replaced: Callable[[], None]
 
-    def __init__(self, files: ServerFiles, look_every_s: float = RELOAD_INTERVAL_S) -> None:
-        """Raises RefusedError if a file is unusable."""
-        self.files, self._look_every_s = files, look_every_s
+    def __init__(
+        self,
+        files: ServerFiles,
+        look_every_s: float = RELOAD_INTERVAL_S,
+        check_use: Callable[[str], None] = lambda path: None,
+    ) -> None:
+        """Raises RefusedError if a file is unusable. `check_use` does so for a certificate that is not a server's."""
+        self.files, self._check_use, self._look_every_s = files, check_use, look_every_s
         self.replaced = lambda: None
         self._stamps = files.stamps()
         self.client_cas = _certificates_in(_text(files.client_ca, CLIENT_CA))
+        check_use(files.cert)
         self._context = server_context(files)
         self._looked_s = time.monotonic()
 
@@ -186,6 +192,7 @@ class Certificates:
         self._stamps = now
         try:
             client_cas = _certificates_in(_text(self.files.client_ca, CLIENT_CA))
+            self._check_use(self.files.cert)
             self._context = server_context(self.files)
         except RefusedError as error:
             log.warning("cannot load the renewed certificates; keeping the old ones", reason=str(error))

@@ -423,13 +423,27 @@ def check_for_clients(cluster: str, path: str) -> None:
 
     Other problems with the file appear in the engine's status, and can be fixed while skep runs.
     """
-    try:
-        shown = read_certs(Path(path).read_bytes())[0]
-    except (OSError, ValueError):
-        return
-    if not is_for(shown, Use.CLIENT):
+    if _excludes(path, Use.CLIENT):
         raise RefusedError(
             f"cluster {cluster}: the certificate {path} is for servers only (its extended key usage lacks "
             "clientAuth), but engines require a client certificate. Create one with `skep certs client NAME`, or "
             "one for both uses with `skep certs server NAME --also-client` (add --force to replace an existing one)"
         )
+
+
+def check_for_servers(path: str) -> None:
+    """Raises RefusedError for a client-only certificate, which every client would reject."""
+    if _excludes(path, Use.SERVER):
+        raise RefusedError(
+            f"the certificate {path} is for clients only (its extended key usage lacks serverAuth), so clients would "
+            "reject this server. Create a server certificate with `skep certs server NAME`, and add --also-client if "
+            "skep shows it to engines too"
+        )
+
+
+def _excludes(path: str, use: Use) -> bool:
+    """False for an unreadable file."""
+    try:
+        return not is_for(read_certs(Path(path).read_bytes())[0], use)
+    except (OSError, ValueError):
+        return False
