@@ -52,6 +52,16 @@ def test_the_log_tells_a_reason_only_where_one_was_given() -> None:
     at_a_desk(body)
 
 
+def test_the_log_names_changed_fields_without_secret_values() -> None:
+    async def body(desk: Desk) -> None:
+        await desk.apply({**workload(), "Count": 3, "Env": ["KEY=old"]})
+        with capture_logs() as lines:
+            await desk.apply({**workload(), "Count": 0, "Env": ["KEY=hunter2"]})
+        assert [line["changed"] for line in lines] == ["Count 3 -> 0; Env.KEY changed"]
+
+    at_a_desk(body)
+
+
 def test_what_was_adopted_is_unchanged_when_the_same_is_applied_without_the_flag() -> None:
     async def body(desk: Desk) -> None:
         documents = [file(workload())]

@@ -13,7 +13,7 @@ from skep.controller.admission import ConflictCheck, SafetyCheck, Validator
 from skep.controller.clusters import Place, Topology
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
-from skep.controller.revisions import attribution, begin, fields, revision_to, sized_like
+from skep.controller.revisions import attribution, begin, changes, fields, revision_to, sized_like
 from skep.controller.stacks.history import retried, rotated_objects
 from skep.logs import log
 from skep.model.dataclass import dataclass
@@ -211,8 +211,9 @@ class Commands:
             if change == "unchanged":
                 return ChangeView(str(spec.key), change, after.generation)
             effects = await self._predictor.of(earlier, spec, adopt=adopt, resolve=resolve)
-            self._announce(spec.key, change, after)
             other = fields(before.spec, after.spec) if before is not None and change == "configured" else ()
+            logged = changes(before.spec, after.spec, hidden=True) if before is not None and other else ()
+            self._announce(spec.key, change, after, changed=logged)
             descriptions = tuple(map(explain_field, other))
             return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects)
         raise _changed_too_often(spec.key)
@@ -439,12 +440,17 @@ class Commands:
             return ChangeView(str(key), "resumed", document.generation)
         raise _changed_too_often(key)
 
-    def _announce(self, key: Key, change: str, document: SpecDocument, author: Author | None = None) -> None:
-        """Record an event and wake the worker. The author defaults to that of the newest revision."""
+    def _announce(
+        self, key: Key, change: str, document: SpecDocument, author: Author | None = None, changed: Sequence[str] = ()
+    ) -> None:
+        """Record an event and wake the worker. The author defaults to that of the newest revision.
+
+        `changed` describes the changed fields for the log, so it must omit secret values.
+        """
         by = author or document.history[0]
         self._event_log.say(key, change.capitalize(), f"generation {document.generation} {attribution(by.who, by.why)}")
-        why = {"why": by.why} if by.why else {}
-        log.info("spec accepted", key=str(key), change=change, generation=document.generation, who=by.who, **why)
+        told = {name: text for name, text in (("why", by.why), ("changed", "; ".join(changed))) if text}
+        log.info("spec accepted", key=str(key), change=change, generation=document.generation, who=by.who, **told)
         self._wake(key)
 
 

@@ -34,7 +34,7 @@ class ExecSessions:
         for event in events:
             if event.reason == STARTED and event.message.partition(" in ")[0] not in ended:
                 title = event.message.rpartition(" started")[0]
-                self._events.say(event.key, ENDED, f"{title} ended: the server stopped unexpectedly")
+                self._events.report(event.key, ENDED, f"{title} ended: the server stopped unexpectedly")
 
     async def run(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
         """Run a command in a running replica of that name. `attach` relays its input and output until the end."""
@@ -46,7 +46,7 @@ class ExecSessions:
         started_s, outcome = self._clock.monotonic_s(), "the session was interrupted"
         self._open += 1
         try:
-            self._events.say(key, STARTED, f"{title} started{' with a terminal' if request.tty else ''}")
+            self._events.report(key, STARTED, f"{title} started{' with a terminal' if request.tty else ''}")
             await self._events.flush()
             async with engine.exec(replica.container, request) as process:
                 await attach(ExecTarget(replica.name, replica.node_name, replica.container), process)
@@ -60,7 +60,7 @@ class ExecSessions:
             raise
         finally:
             self._open -= 1
-            self._events.say(
+            self._events.report(
                 key, ENDED, f"{title} ended after {lasting(self._clock.monotonic_s() - started_s)}: {outcome}"
             )
             await self._events.flush()

@@ -176,7 +176,7 @@ class FailedRollouts:
 
     def _announce(self, document: SpecDocument, reason: str, why: str) -> None:
         self._event_log.say(document.key, reason, f"generation {document.generation} by {AUTHOR}: {why}")
-        log.info("rollout failed", key=str(document.key), answer=reason, generation=document.generation, why=why)
+        log.warning("rollout failed", key=str(document.key), answer=reason, generation=document.generation, why=why)
 
 
 # --- Reconciling
@@ -363,8 +363,7 @@ class Reconciler:
         updated = self._updated_record(record, desired, observed, plan, ledger)
         await self._records.write(updated)
         for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
-            self._event_log.say(key, one.reason, one.message)
-            log.info("news", key=str(key), reason=one.reason, text=one.message)
+            self._event_log.report(key, one.reason, one.message)
         if (settled.resume or begun) and await self._catalog.get(key) is None:
             return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
@@ -442,7 +441,7 @@ class Reconciler:
         if not await self._catalog.forget(document.key, document.generation):
             return ReconcileResult(recheck_after_s=0.0)
         self._drop(document.key)
-        self._event_log.say(document.key, "Removed", "deletion complete")
+        self._event_log.report(document.key, "Removed", "deletion complete")
         await self._event_log.flush()
         return ReconcileResult(over=True)
 

@@ -581,6 +581,13 @@ BATCH = 100
 """Events written concurrently, so that the store can commit them together."""
 
 
+TROUBLE = frozenset(
+    {"Failed", "Ended", "Unavailable", "NeedsYou", "UnderWay", "ProgressDeadlineExceeded", "RevisionFailed"}
+    | {"RollRefused", "RolledBack", "DeployFailed", "DeployedElsewhere", "RemovedElsewhere", "Orphaned"}
+)
+"""The reasons of events that are logged as warnings."""
+
+
 class EventLog:
     """The last `kept` events. Every reconcile, even a failed one, ends by storing them with `flush`."""
 
@@ -604,6 +611,12 @@ class EventLog:
         self._events.append(event)
         self._unwritten.append(event)
         return event
+
+    def report(self, key: Key | str, reason: str, message: str) -> None:
+        """Record an event and log it. `say` is for callers that write a log line of their own."""
+        event = self.say(key, reason, message)
+        write = log.warning if reason in TROUBLE else log.info
+        write("news", key=event.key, reason=reason, text=event.message)
 
     async def flush(self) -> None:
         """Store new events and delete expired ones. If the store fails, the next flush retries.

@@ -222,7 +222,7 @@ class Monitor:
         groups = {incident.node.id: incident.node.group for incident in self._incidents}
         if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):
             for event in events:
-                self._event_log.say(event.key, event.reason, event.message)
+                self._event_log.report(event.key, event.reason, event.message)
             await self._event_log.flush()
             await store.put(PROBLEMS_PATH, encode(self._events.reported()))
 

@@ -188,7 +188,7 @@ class StackObjects:
             if isinstance(error, ConflictError) and any(one.ref == (kind, name) for one in await driver.objects()):
                 raise NotReadyError(f"{kind} {name} was just created by another request") from None
             return [ObjectProblem(kind, name, str(error))]
-        self._event_log.say(key, f"{kind.capitalize()}Created", f"created {kind} {name}")
+        self._event_log.report(key, f"{kind.capitalize()}Created", f"created {kind} {name}")
         return []
 
     async def collect(self, key: Key, cluster: str, *, prune: bool) -> tuple[str, ...]:
@@ -247,7 +247,7 @@ class StackObjects:
             except RejectedError as error:
                 remaining.append(str(error))
             else:
-                self._event_log.say(key, f"{found.kind.capitalize()}Removed", f"removed {found.kind} {found.name}")
+                self._event_log.report(key, f"{found.kind.capitalize()}Removed", f"removed {found.kind} {found.name}")
         return tuple(remaining)
 
     def forget(self, key: Key) -> None:

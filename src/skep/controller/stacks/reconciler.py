@@ -21,7 +21,6 @@ from skep.controller.stacks.history import adopts, current_deploy, differs, rest
 from skep.controller.stacks.views import with_services
 from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.views import key_view
-from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.spec import Key
@@ -145,7 +144,7 @@ class StackReconciler:
             record = await self._finish_deploy(document, record, check, facts)
         await self._records.write(replace(record, observed_generation=document.generation, conditions=plan.conditions))
         for event in new_events(facts, plan):
-            self._announce(key, event.reason, event.message)
+            self._event_log.report(key, event.reason, event.message)
         return ReconcileResult(self._schedule(key, facts, plan, check))
 
     def _schedule(self, key: Key, facts: StackFacts, plan: StackPlan, check: _ClusterCheck) -> float | None:
@@ -220,7 +219,7 @@ class StackReconciler:
             for found in await self._clusters.unmanaged(document, check.cluster):
                 await self._require_current(document)
                 await self._clusters.remove_service(check.cluster, found)
-                self._announce(key, "Pruned", f"removed service {found.name}, which skep did not manage")
+                self._event_log.report(key, "Pruned", f"removed service {found.name}, which skep did not manage")
             check.facts = replace(check.facts, unmanaged=())
         author = Author(document.history[0].who, self._clock.wall_s(), f"generation {document.generation} of {key}")
         created_in = {service: await self._created_in(document, check.cluster, service) for service in plan.deploy}
@@ -273,12 +272,8 @@ class StackReconciler:
 
     def _written(self, change: str, workload: SpecDocument) -> None:
         by = attribution(workload.history[0].who, workload.history[0].why)
-        self._announce(workload.key, change.capitalize(), f"generation {workload.generation} {by}")
+        self._event_log.report(workload.key, change.capitalize(), f"generation {workload.generation} {by}")
         self._workloads.changed(workload.key)
-
-    def _announce(self, key: Key, reason: str, message: str) -> None:
-        self._event_log.say(key, reason, message)
-        log.info("news", key=str(key), reason=reason, text=message)
 
     async def _mark_failed_services(self, document: SpecDocument, plan: StackPlan) -> None:
         """Record in each workload's history whether it fails this deploy. A stack gives up sooner than a workload."""
@@ -300,7 +295,9 @@ class StackReconciler:
         await asyncio.gather(*(self._workloads.keep_last_failure(f"{spec.name}_{name}") for name in sorted(added)))
         author = Author(AUTHOR, self._clock.wall_s(), f"generation {document.generation} failed: {failure}")
         after = await self._catalog.undo(document, to_json(earlier), author, self._records.term, deploy)
-        self._announce(after.key, "RolledBack", f"generation {after.generation} {attribution(AUTHOR, author.why)}")
+        self._event_log.report(
+            after.key, "RolledBack", f"generation {after.generation} {attribution(AUTHOR, author.why)}"
+        )
         return True
 
     async def _finish_deploy(
@@ -329,7 +326,7 @@ class StackReconciler:
         await self._forget(document.key)
         if not await self._catalog.forget(document.key, document.generation):
             return ReconcileResult(0.0)
-        self._announce(document.key, "Removed", "deletion complete")
+        self._event_log.report(document.key, "Removed", "deletion complete")
         return ReconcileResult(over=True)
 
     async def _forget(self, key: Key) -> None:
@@ -345,7 +342,9 @@ class StackReconciler:
                 workload = next(iter(owned.values()))
                 if await self._catalog.free(workload):
                     await self._records.let_go(workload.key)
-                    self._announce(workload.key, "Freed", f"generation {workload.generation}, together with {key}")
+                    self._event_log.report(
+                        workload.key, "Freed", f"generation {workload.generation}, together with {key}"
+                    )
                     self._workloads.changed(workload.key)
 
     # --- Requests
