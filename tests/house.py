@@ -7,25 +7,26 @@ from pathlib import Path
 
 FUNCTION_LINES_MAX = 60
 
-_BASE = frozenset({"model", "ports", "specs", "files", "logs"})
+_BASE = frozenset({"model", "ports", "specs", "files", "logs", "user_text"})
 _ADAPTERS = frozenset({"store", "docker", "plugins", "api", "settings", "http_client", "clock"})
 _CORE = _BASE | _ADAPTERS | {"planner", "controller"}
-_LIGHT = frozenset({"discovery", "durations", "blocking_http"})
+_LIGHT = frozenset({"discovery", "durations", "blocking_http", "user_text"})
 MAY_IMPORT = {
     "": frozenset(),
     "model": frozenset(),
     "discovery": frozenset(),
     "durations": frozenset(),
     "blocking_http": frozenset(),
+    "user_text": frozenset(),
     "clock": frozenset(),
     "logs": frozenset(),
     "quick_imports": frozenset(),
     "files": frozenset({"model"}),
     "http_client": frozenset({"model", "specs"}),
     "ports": frozenset({"model"}),
-    "specs": frozenset({"model", "durations"}),
+    "specs": frozenset({"model", "durations", "user_text"}),
     "planner": frozenset({"model"}),
-    "settings": frozenset({"model", "specs", "discovery"}),
+    "settings": frozenset({"model", "specs", "discovery", "user_text"}),
     "certificates": _BASE,
     "store": _BASE,
     "node_drain": frozenset({"model", "ports", "logs"}),
