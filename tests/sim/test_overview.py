@@ -98,6 +98,30 @@ def test_without_watchers_only_real_problems_become_events() -> None:
     simulated(body)
 
 
+@pytest.mark.parametrize("kind", ["formed", "engines"])
+def test_an_unplaceable_workload_is_a_warning_in_the_log(kind: str) -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        with structlog.testing.capture_logs() as logs:
+            await sim.apply(workload(count=1) | {"Name": "odd", "Constraints": ["engine.labels.disk==tape"]})
+            await sim.clock.sleep(120)
+        (line,) = [line for line in logs if line["log_level"] == "warning" and line["key"] == "workload/odd"]
+        assert re.search("no node fits|no engine .* fulfils", str(line))
+
+    simulated(body, kind)
+
+
+def test_a_total_outage_is_a_warning_in_the_log() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        with structlog.testing.capture_logs() as logs:
+            for machine in sim.world.group("workers"):
+                sim.world.vanish(machine)
+            await sim.clock.sleep(120)
+        levels = {line["reason"]: line["log_level"] for line in logs if line["event"] == "news"}
+        assert (levels["Unavailable"], levels["Available"]) == ("warning", "info")
+
+    simulated(body)
+
+
 def test_a_lost_machine_is_one_problem_from_loss_to_recovery() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         sim.world.vanish(sim.world.group("workers")[0])

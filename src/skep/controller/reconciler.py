@@ -367,6 +367,7 @@ class Reconciler:
         if (settled.resume or begun) and await self._catalog.get(key) is None:
             return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
+        _log_hold(self._seen.get(key), desired, resolved.refusal)
         self._seen[key] = LastReconcile(
             desired,
             observed,
@@ -546,6 +547,13 @@ class Reconciler:
         ledger = record_completions(desired, observed, ledger)
         desired = remaining(desired, observed, ledger)
         return desired, observed, make_plan(desired, observed, ledger, self._clock.monotonic_s())
+
+
+def _log_hold(before: LastReconcile | None, desired: Desired, refusal: str) -> None:
+    """Log a new reason to hold an object. A hold has no event, because most end by themselves."""
+    if desired.hold and (before is None or before.desired.hold != desired.hold):
+        write = log.warning if refusal else log.info
+        write("on hold", key=str(desired.key), reason=desired.hold)
 
 
 def _log_counts(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan) -> None:
