@@ -1,6 +1,7 @@
 """Plugins of other processes: found by their sockets, called as InfraKit calls, and outlived (infrakit-compat.md 2)."""
 
 import asyncio
+import threading
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -8,7 +9,7 @@ from typing import Any
 import pytest
 
 from skep.http_client import MIB
-from skep.infrakit import rpc_client
+from skep.infrakit import rpc_client, rpc_messages
 from skep.infrakit.codec import MESSAGE_MAX
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.model.errors import InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
@@ -271,6 +272,34 @@ async def test_an_answer_without_an_end_is_cut_off(
         with pytest.raises(UnavailableError, match=f"longer than {size // MIB} MiB"):
             plugin = folder.instance("p")
             await (plugin.describe({}) if method == "DescribeInstances" else plugin.provision(InstanceSpec()))
+
+
+@pytest.mark.parametrize(("method", "count"), [("DescribeInstances", 1_000_000), ("Provision", 200_000)])
+async def test_an_answer_of_too_many_values_is_not_decoded(
+    tmp_path: Path, folder: PluginFolder, method: str, count: int
+) -> None:
+    many = b'{"ID":"i","Descriptions":[%s{}]}' % (b"{}," * count)
+    async with listening(PluginDouble(INSTANCE | {f"Instance.{method}": lambda _: many}), tmp_path / "p"):
+        with pytest.raises(UnavailableError, match=f"{method} of plugin p .* more than {count} values"):
+            plugin = folder.instance("p")
+            await (plugin.describe({}) if method == "DescribeInstances" else plugin.provision(InstanceSpec()))
+
+
+async def test_the_caller_runs_on_while_a_long_listing_is_decoded(
+    tmp_path: Path, folder: PluginFolder, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    loop, read = asyncio.get_running_loop(), rpc_messages.read_descriptions
+
+    def read_once_the_loop_has_run(answer: RawJson) -> Any:
+        has_run = threading.Event()
+        loop.call_soon_threadsafe(has_run.set)
+        assert has_run.wait(30)
+        return read(answer)
+
+    monkeypatch.setattr(rpc_messages, "read_descriptions", read_once_the_loop_has_run)
+    found = {"Descriptions": [{"ID": str(number), "Tags": TAGS} for number in range(5000)]}
+    async with listening(PluginDouble(INSTANCE | {"Instance.DescribeInstances": lambda _: found}), tmp_path / "p"):
+        assert len(await folder.instance("p").describe(TAGS)) == 5000
 
 
 async def test_a_long_refusal_is_told_by_both_ends(tmp_path: Path, folder: PluginFolder) -> None:

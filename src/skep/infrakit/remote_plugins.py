@@ -16,7 +16,7 @@ from skep.discovery import LISTEN, find_plugin
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError
 from skep.infrakit.plugin_connections import Address
-from skep.infrakit.rpc_client import DEADLINES, Deadline, Peer, RpcClient
+from skep.infrakit.rpc_client import DEADLINES, Deadline, Peer, RpcClient, without_blocking
 from skep.logs import log
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import RawJson
@@ -111,8 +111,12 @@ class RemoteInstance(_Remote):
             answer = await self._call("DescribeInstances", rpc_messages.describe_instances_params(tags))
         except RejectedError as error:
             raise UnavailableError(str(error)) from error
-        found = self._read("DescribeInstances", answer, rpc_messages.read_descriptions)
-        return [_named(one) for one in found if tags.items() <= one.tags.items()]
+
+        def matching() -> list[InstanceDescription]:
+            found = self._read("DescribeInstances", answer, rpc_messages.read_descriptions)
+            return [_named(one) for one in found if tags.items() <= one.tags.items()]
+
+        return await without_blocking(answer, matching)
 
 
 def _named(instance: InstanceDescription) -> InstanceDescription:
@@ -220,14 +224,16 @@ class RemoteGroup(_Remote):
 
     async def describe(self, group: str) -> GroupDescription:
         answer = await self._call("DescribeGroup", rpc_messages.id_object(group))
-        return self._read("DescribeGroup", answer, rpc_messages.read_group_description)
+        return await without_blocking(
+            answer, lambda: self._read("DescribeGroup", answer, rpc_messages.read_group_description)
+        )
 
     async def destroy(self, group: str, who: str = "") -> None:
         await self._call("DestroyGroup", rpc_messages.id_object(group))
 
     async def inspect(self) -> Sequence[CommittedGroup]:
         answer = await self._call("InspectGroups", rpc_messages.NOTHING)
-        return self._read("InspectGroups", answer, rpc_messages.read_groups)
+        return await without_blocking(answer, lambda: self._read("InspectGroups", answer, rpc_messages.read_groups))
 
     async def size(self, group: str) -> int:
         answer = await self._call("Size", rpc_messages.id_object(group))

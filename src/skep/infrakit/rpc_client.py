@@ -6,8 +6,9 @@ Plugins share no lock, so a hanging plugin blocks only its own callers.
 import asyncio
 import itertools
 from collections.abc import Callable, Mapping
+from typing import TypeVar
 
-from skep.http_client import MIB
+from skep.http_client import KIB, MIB
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError, decode_answer, encode_request
 from skep.infrakit.plugin_connections import Address, Connections
@@ -16,15 +17,22 @@ from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.specs.go_json import GoDecodeError
 
+T = TypeVar("T")
+
 LIST_BYTES_MAX = 64 * MIB
 """Enough for 50,000 machines with 1 KiB of tags each."""
 ANSWER_BYTES_MAX = 4 * MIB
 """For all other responses. The largest holds an init script, which clouds limit to some kilobytes."""
+LIST_COMMAS_MAX, ANSWER_COMMAS_MAX = 1_000_000, 200_000
+"""Limit the number of JSON values, on which the time to decode depends. 50,000 machines with 17 tags each fit."""
 LISTS = frozenset({"Instance.DescribeInstances", "Group.DescribeGroup", "Group.InspectGroups"})
 
 ACTS_MAX, READS_MAX = 128, 64
 """Concurrent calls per plugin. Actions can take half an hour, so reads have a separate limit and still work on a busy
 plugin. InfraKit v0.1.0 has no limit (G12)."""
+
+ON_LOOP_BYTES_MAX = 256 * KIB
+"""Longer responses are decoded in a thread, so that the caller can still answer its own clients."""
 
 TEXT_MAX = 200
 """Bytes of an invalid response that an error quotes."""
@@ -101,7 +109,8 @@ class RpcClient:
         deadline = self._deadlines[method]
         body = encode_request(method, params, next(self._ids))
         async with self._slots[deadline.act]:
-            return decoded(self.name, method, await self._posted(method, body, deadline.seconds))
+            answer = await self._posted(method, body, deadline.seconds)
+            return await without_blocking(answer, lambda: decoded(self.name, method, answer))
 
     async def _posted(self, method: str, body: bytes, seconds: float) -> bytes:
         """The response's body, whatever its content type. With JSON, the status is ignored (infrakit-compat.md 2.1)."""
@@ -110,7 +119,7 @@ class RpcClient:
             async with asyncio.timeout(seconds):
                 bytes_max = LIST_BYTES_MAX if method in LISTS else ANSWER_BYTES_MAX
                 status, answer = await self._connections_to(address).post(body, bytes_max)
-            _check(status, answer)
+            _check(status, answer, LIST_COMMAS_MAX if method in LISTS else ANSWER_COMMAS_MAX)
         except TimeoutError as error:
             raise self._unavailable(method, address, f"no response within {seconds:g} s") from error
         except OSError as error:
@@ -130,7 +139,14 @@ class RpcClient:
         return self._connections
 
 
-def _check(status: int, body: bytes) -> None:
+async def without_blocking(answer: bytes, decode: Callable[[], T]) -> T:
+    """Runs `decode`, in a thread if the answer is long."""
+    return await asyncio.to_thread(decode) if len(answer) > ON_LOOP_BYTES_MAX else decode()
+
+
+def _check(status: int, body: bytes, commas_max: int) -> None:
+    if body.count(b",") > commas_max:
+        raise ValueError(f"its answer has more than {commas_max} values")
     if status != 200 and not body.lstrip().startswith(b"{"):
         raise ValueError(f"status {status}: {body[:TEXT_MAX].decode(errors='replace').strip()}")
 
