@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import select
 import socket
 import threading
 import time
@@ -118,6 +119,33 @@ def test_a_connection_may_wait_for_its_first_call(instances: InstancesDouble, tm
             assert answer_of(half).status == 408
         silent.sendall(request_of(CALL))
         assert answer_of(silent).body == DONE
+
+
+def test_an_idle_connection_is_closed(instances: InstancesDouble, tmp_path: Path) -> None:
+    app = rpc_app(instance_methods(instances))
+    with plugin_running(app, tmp_path, Timeouts(idle_s=0.05)) as server, server.connect() as connection:
+        connection.sendall(request_of(CALL))
+        assert _one(connection) == DONE
+        assert connection.recv(1) == b""
+
+
+def test_a_client_that_reads_nothing_is_disconnected(instances: InstancesDouble, tmp_path: Path) -> None:
+    instances.answers["provision"] = "i" * 1_000_000
+    call = request_of(b'{"jsonrpc":"2.0","method":"Instance.Provision","params":{},"id":1}')
+    app = rpc_app(instance_methods(instances))
+    with plugin_running(app, tmp_path, Timeouts(stuck_s=0.05)) as server, server.connect() as connection:
+        connection.sendall(call * 100)
+        closed = select.poll()
+        closed.register(connection, select.POLLHUP)
+        assert closed.poll(30_000)
+    assert len(instances.asked) < 100
+
+
+def test_abandoned_bodies_do_not_count_against_later_calls(plugin: PluginServer) -> None:
+    for _ in range(5):
+        with plugin.connect() as connection:
+            connection.sendall(request_of(CALL.ljust(15 * 1024 * 1024))[:-1])
+    assert plugin.post(CALL).body == DONE
 
 
 # --- envelopes (2.2) ----------------------------------------------------------------------------------------------

@@ -28,9 +28,7 @@ from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.state import Life
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG, numbered_name
 from skep.specs.go_json import go_escape, go_string
-from skep.specs.json_reader import read_json
-from skep.specs.schema import Properties
-from skep.specs.validation import RawProperties, read
+from skep.specs.json_reader import raw, read_json
 
 # --- File format
 
@@ -40,12 +38,6 @@ _TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|[{}\[\],:]|[^\s{}\[\],:"]+')
 _STEP = "  "
 _NEWLINES = ("\n  ", "\n    ", "\n      ")
 """Line break, Go's prefix and the indentation of the closing brace, for each nesting level."""
-
-
-class _RawProperties(Properties):
-    """Arbitrary properties, stored only for readers of the file."""
-
-    properties: RawProperties = "null"
 
 
 class _File(msgspec.Struct):
@@ -60,14 +52,12 @@ def compact_properties(properties: RawJson) -> str:
 
     Duplicate keys are allowed, as in Go. Specs that contain them are rejected earlier (infrakit-compat.md 1.3).
     """
-    try:
-        if faults := read_json(properties.decode(errors="surrogateescape")).faults:
-            raise InvalidError([replace(fault, line=0) for fault in faults])  # truncated JSON could pass below
-        return read(RawJson(b'{"Properties":' + properties + b"}"), _RawProperties, lenient=True).properties
-    except InvalidError as error:
-        raise InvalidError(
-            [replace(f, path=f.path.removeprefix("Properties").lstrip(".")) for f in error.faults]
-        ) from error
+    reading = read_json(properties.decode(errors="surrogateescape"))
+    if reading.faults:
+        raise InvalidError([replace(fault, line=0) for fault in reading.faults])
+    if len(reading.documents) != 1:
+        raise InvalidError([Fault("must be one JSON value")])
+    return raw(reading.documents[0]).decode()
 
 
 def encoded(name: str, spec: InstanceSpec, properties: str) -> str:

@@ -1,6 +1,7 @@
 """InfraKit's programs as real processes, in a home and a folder of plugins of their own."""
 
 import asyncio
+import json
 import os
 import signal
 import socket
@@ -10,6 +11,9 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
+
+from tests.infrakit.plugin_running import answer_of, request_of
 
 START_S = 30.0
 """A busy machine takes seconds to import everything."""
@@ -49,6 +53,18 @@ class Bench:
         return subprocess.run(
             command, env=self._environ(), capture_output=True, text=True, timeout=START_S, check=False
         )
+
+    def call(self, name: str, method: str, params: object = None) -> Any:
+        """The result of a program's method."""
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(START_S)
+            connection.connect(str(self.plugins / name))
+            connection.sendall(
+                request_of(json.dumps({"jsonrpc": "2.0", "method": method, "params": params, "id": 1}).encode())
+            )
+            answer = json.loads(answer_of(connection).body)
+        assert "result" in answer, answer
+        return answer["result"]
 
     def _environ(self) -> dict[str, str]:
         return {**os.environ, "HOME": str(self.home), "INFRAKIT_PLUGINS_DIR": str(self.plugins)}

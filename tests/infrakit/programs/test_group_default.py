@@ -140,7 +140,8 @@ async def test_a_name_and_its_state_are_held_by_one_process(three: Three) -> Non
     second = three.run("group_default")
     assert (second.returncode, second.stdout) == (1, "")
     assert f"process {pid}" in second.stderr
-    third = three.run("group_default", "--name", "other", "--state-dir", str(three.home / ".infrakit/skep/group"))
+    (state,) = (three.home / ".infrakit/skep").iterdir()
+    third = three.run("group_default", "--name", "other", "--state-dir", str(state))
     assert third.returncode == 1
     assert f"process {pid}" in third.stderr
     assert "Traceback" not in second.stderr + third.stderr
