@@ -22,12 +22,12 @@ import msgspec
 from skep.files import write_atomically
 from skep.logs import log
 from skep.model.dataclass import dataclass
-from skep.model.errors import Fault, InvalidError, UnavailableError
-from skep.model.json import RawJson
+from skep.model.errors import Fault, InvalidError, RejectedError, UnavailableError
+from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.state import Life
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG, numbered_name
-from skep.specs.go_json import go_escape, go_string
+from skep.specs.go_json import fields, first_value, go_escape, go_string, object_of, written
 from skep.specs.json_reader import raw, read_json
 
 # --- File format
@@ -88,8 +88,8 @@ def decoded(text: bytes) -> tuple[Mapping[str, str], str | None]:
     return file.tags or {}, file.logical_id
 
 
-def _object(fields: Mapping[str, str], newline: str) -> str:
-    return _wrapped("{", [f'"{name}": {value}' for name, value in fields.items()], "}", newline)
+def _object(values: Mapping[str, str], newline: str) -> str:
+    return _wrapped("{", [f'"{name}": {value}' for name, value in values.items()], "}", newline)
 
 
 def _wrapped(opening: str, parts: Sequence[str], closing: str, newline: str) -> str:
@@ -210,17 +210,20 @@ _UNFINISHED = re.compile(r"\.instance-[A-Za-z0-9._-]+\.new")
 LEFTOVER_S = 60.0
 """Age at which a temporary file counts as left behind by a crashed process."""
 
+FILE_BYTES_MAX = 16 * 1024 * 1024
+"""Larger files are neither written nor read. A request to a plugin has the same limit."""
+
 
 @dataclass(frozen=True, slots=True)
 class _Cached:
     """A cached file, valid while `mark` matches. `description` is None for an invalid file."""
 
-    mark: tuple[int, int, int]
+    mark: tuple[int, ...]
     description: InstanceDescription | None
 
 
 class FileInstances:
-    """Implements ports.InstancePlugin and ports.Watchable. Calls block briefly and never interleave.
+    """Implements ports.InstancePlugin, KeepsSpecs and Watchable. Calls block briefly and never interleave.
 
     Files have mode 0600 and a new folder 0700, because Init may contain a join token. Files are written atomically and
     reread only after a change. A machine lost in a power failure is created again.
@@ -248,6 +251,10 @@ class FileInstances:
 
     def _write(self, name: str, spec: InstanceSpec, text: str) -> None:
         path, data = self._folder / name, text.encode()
+        if len(data) > FILE_BYTES_MAX:
+            raise RejectedError(
+                f"the file of machine {name} would be larger than 16 MiB: shorten its Init or Properties"
+            )
         try:
             status = write_atomically(path, data)
         except FileNotFoundError:
@@ -257,10 +264,13 @@ class FileInstances:
         self._known[name] = _Cached(_mark(status), _description(name, dict(spec.tags), spec.logical_id, status))
 
     async def destroy(self, instance: str) -> None:
-        """Ignore invalid machine names, so that no other file is ever removed."""
+        """Ignore invalid machine names and other users' files, so that no other file is ever removed."""
         if _NAME.fullmatch(instance):
             try:
-                (self._folder / instance).unlink(missing_ok=True)
+                if not self._is_foreign(os.lstat(self._folder / instance)):
+                    (self._folder / instance).unlink()
+            except FileNotFoundError:
+                return
             except OSError as error:
                 raise UnavailableError(f"could not destroy machine {instance}: {error}") from error
 
@@ -281,6 +291,15 @@ class FileInstances:
             raise UnavailableError(f"could not list the machines in {self._folder}: {error.strerror}") from error
         return [item for item in found if tags.items() <= item.tags.items()]
 
+    async def spec_of(self, instance: str) -> RawJson | None:
+        if not _NAME.fullmatch(instance) or self._find(instance) is None:
+            return None
+        try:
+            spec = fields(first_value(self._read(instance)), ("Spec",)).get("Spec", NULL)
+            return written(object_of(**fields(spec, ("Properties", "Tags", "LogicalID", "Attachments"))))
+        except (FileNotFoundError, ValueError):
+            return None
+
     def _scan(self) -> list[InstanceDescription]:
         before, self._known = self._known, {}
         try:
@@ -290,12 +309,14 @@ class FileInstances:
             return []
         self._folder_exists.set()
         for entry in entries:
-            with suppress(FileNotFoundError):  # removed meanwhile
-                if _NAME.fullmatch(entry.name):
+            try:
+                if entry.name in before or _NAME.fullmatch(entry.name):
                     status = entry.stat(follow_symlinks=False)
                     self._known[entry.name] = self._current(entry.name, status, before.get(entry.name))
                 elif _is_leftover(entry):
                     (self._folder / entry.name).unlink()
+            except FileNotFoundError:  # removed meanwhile
+                continue
         return [known.description for known in self._known.values() if known.description is not None]
 
     def _find(self, name: str) -> InstanceDescription | None:
@@ -315,16 +336,26 @@ class FileInstances:
         try:
             if not stat.S_ISREG(status.st_mode):
                 raise ValueError("not a regular file")
+            if self._is_foreign(status):
+                raise ValueError("it belongs to another user, and everybody may write to the directory")
             return _Cached(mark, _description(name, *decoded(self._read(name)), status))
         except ValueError as error:
             log.warning("ignoring an invalid machine file", file=str(self._folder / name), error=str(error))
         return _Cached(mark, None)
 
+    def _is_foreign(self, status: os.stat_result) -> bool:
+        """In a directory such as /tmp, only the user's own files are machines. Elsewhere, every writer is trusted."""
+        return status.st_uid != os.geteuid() and bool(self._folder.stat().st_mode & stat.S_IWOTH)
+
     def _read(self, name: str) -> bytes:
         """Raise ValueError if the file is unreadable. Symlinks are not followed: skep does not own their targets."""
         try:
-            with os.fdopen(os.open(self._folder / name, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC), "rb") as file:
-                return file.read()
+            flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+            with os.fdopen(os.open(self._folder / name, flags), "rb") as file:
+                size = os.fstat(file.fileno()).st_size
+                if size > FILE_BYTES_MAX:
+                    raise ValueError("larger than 16 MiB")
+                return file.read(size)
         except FileNotFoundError:
             raise
         except OSError as error:
@@ -350,10 +381,11 @@ class FileInstances:
 
 
 def _is_leftover(entry: os.DirEntry[str]) -> bool:
-    """Whether the entry is an abandoned temporary file. Folders and symlinks are never skep's."""
+    """Whether the entry is an abandoned temporary file. Folders, symlinks and other users' files never are."""
     if not _UNFINISHED.fullmatch(entry.name) or not entry.is_file(follow_symlinks=False):
         return False
-    return entry.stat(follow_symlinks=False).st_mtime < time.time() - LEFTOVER_S
+    status = entry.stat(follow_symlinks=False)
+    return status.st_uid == os.geteuid() and status.st_mtime < time.time() - LEFTOVER_S
 
 
 @lru_cache(maxsize=1024)
@@ -365,9 +397,9 @@ def _properties(properties: RawJson) -> str:
     return text
 
 
-def _mark(status: os.stat_result) -> tuple[int, int, int]:
+def _mark(status: os.stat_result) -> tuple[int, ...]:
     """Return a stamp that changes when the file is replaced or modified. It can miss very quick edits."""
-    return status.st_ino, status.st_size, status.st_mtime_ns
+    return status.st_ino, status.st_size, status.st_mtime_ns, status.st_uid
 
 
 def _description(
