@@ -277,7 +277,8 @@ def read_healthy(params: RawJson) -> tuple[RawJson, tuple[InstanceDescription, .
 
 def healths_result(healths: Sequence[Health], error: str = "") -> RawJson:
     """The result of `Flavor.Healthy`. For several machines it has `Others`, and `Error` if their health is unknown."""
-    first, *others = map(health_to_wire, healths)
+    numbers = {health: health_to_wire(health) for health in Health}
+    first, *others = map(numbers.__getitem__, healths)
     if not others:
         return health_result(healths[0])
     return object_of(Health=first, Others=list_of(others), **({"Error": string(error)} if error else {}))

@@ -114,7 +114,7 @@ class VanillaFlavor:
         )
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        return [MemberHealth(Health.HEALTHY) for _ in instances]
+        return [MemberHealth(Health.HEALTHY)] * len(instances)
 
     async def drain(
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance

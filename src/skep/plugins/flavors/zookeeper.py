@@ -61,7 +61,7 @@ class ZookeeperFlavor:
         return replace(spec, init=after(spec.init, script(members, members.index(spec.logical_id) + 1)))
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:
-        return [MemberHealth(Health.HEALTHY) for _ in instances]
+        return [MemberHealth(Health.HEALTHY)] * len(instances)
 
     async def drain(
         self, properties: RawJson, instance: InstanceDescription, request: DrainRequest, advance: Advance
