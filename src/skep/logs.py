@@ -119,4 +119,4 @@ def configure(level: str, format: str, wording: "Sequence[Processor]" = ()) -> N
         logger_factory=structlog.PrintLoggerFactory(sys.stderr),
     )
     logging.lastResort = _LibraryLines(logging.WARNING)
-    warnings.showwarning = _log_warning  # type: ignore[assignment]
+    warnings.showwarning = _log_warning
