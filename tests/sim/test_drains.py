@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from skep.model.images import unaliased
 from skep.model.spec import Key
 from tests.fakes.kernel import Observer
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
@@ -156,7 +157,7 @@ WAITS = ("waiting: machines of group/workers are being added, replaced or remove
 def image(sim: Simulation) -> str:
     """Of the only service."""
     [service] = sim.world.swarms()[0].services.listed()
-    return str(service.spec["TaskTemplate"]["ContainerSpec"]["Image"])  # type: ignore[call-overload, index]
+    return unaliased(str(service.spec["TaskTemplate"]["ContainerSpec"]["Image"]))  # type: ignore[call-overload, index]
 
 
 async def waiting(sim: Simulation) -> tuple[str, ...]:

@@ -53,6 +53,19 @@ def test_an_image_that_all_groups_copy_runs_under_its_alias() -> None:
     scenario(body)
 
 
+def test_replicas_that_run_the_tag_survive_the_return_from_a_failed_release() -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), listing(workers(0)), workload("web", 3, "web:1"))
+        await sim.converged(120)
+        await sim.apply(workers(0), workload("web", 3, "typo:1"))
+        await sim.clock.sleep(60)
+        await sim.apply(workload("web", 3, "web:1"))
+        await sim.converged(120)
+        assert set(tasks(sim).values()) == {"web:1", "typo:1"}
+
+    scenario(body)
+
+
 def test_an_image_that_some_nodes_must_pull_keeps_its_name() -> None:
     async def body(sim: Simulation) -> None:
         await sim.apply(managers(1), listing(workers(0)), workload("web", 1, "web:1"))

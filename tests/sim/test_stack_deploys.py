@@ -9,6 +9,7 @@ import pytest
 
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import InvalidError, RefusedError, SkepError
+from skep.model.images import unaliased
 from skep.model.json import list_at, value_at
 from skep.model.spec import Key, Kind
 from skep.model.stack import Dependency, StackService
@@ -80,7 +81,7 @@ class Shop:
         return sorted((problem.name, problem.reason) for problem in await self.core.problems())
 
     def images(self) -> dict[str, str]:
-        return {one.name.removeprefix("shop_"): image_of(one.spec) for one in self.swarm.services.listed()}
+        return {one.name.removeprefix("shop_"): unaliased(image_of(one.spec)) for one in self.swarm.services.listed()}
 
     def tasks(self) -> set[str]:
         return {task.id for task in self.swarm.services.tasks() if task.runs}

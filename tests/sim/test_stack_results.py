@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.wait import Goal, Line, judge
+from skep.model.images import unaliased
 from skep.model.spec import Key, Kind
 from tests.api.bodies import as_json
 from tests.sim.container_farm import Farm, farmed
@@ -32,7 +33,7 @@ async def crashing(it: Shop, name: str, after_s: float, times: int = 1000) -> As
             ids = {one.id for one in it.swarm.services.listed() if one.name == name}
             for task in it.swarm.services.tasks():
                 is_due = task.runs and it.sim.clock.wall_s() - task.since_s >= after_s
-                if left and is_due and task.service_id in ids and task.image.startswith("web:2"):
+                if left and is_due and task.service_id in ids and unaliased(task.image).startswith("web:2"):
                     it.swarm.services.end(name, task.slot, 3)
                     left -= 1
 

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from skep.model.engine import PinnedImage
+from skep.model.images import unaliased
 from skep.model.stack import StackService
 from skep.model.views import ApplyOptions, KeyView
 from skep.planner.stack_service import desired_spec
@@ -113,7 +114,7 @@ def test_adoption_keeps_the_digest_and_later_deploys_follow_the_policy(
 
 def test_a_deploy_by_docker_is_left_alone_until_the_next_deploy() -> None:
     async def first(shop: Shop) -> None:
-        await shop.deploy(web())
+        await shop.deploy(web(), resolve_image="never")
         await shop.deploy_with_docker(web(replicas=4))
 
     async def second(shop: Shop) -> None:
@@ -162,7 +163,7 @@ def test_a_failed_release_follows_the_files_update_config(action: str, image: st
         assert "No such image" in message(await shop.deploy(broken, adopt=adopt), "RevisionFailed")
         version = shop.live.version
         await shop.settled()
-        assert (shop.live.image, shop.live.version) == (image, version)
+        assert (unaliased(shop.live.image), shop.live.version) == (image, version)
         assert (await shop.deploy(web())).converged
         assert len(shop.tasks() & before) == 1
 

@@ -4,6 +4,7 @@ from collections import Counter
 
 import pytest
 
+from skep.model.images import unaliased
 from skep.model.state import ConditionType
 from skep.model.views import KeyView
 from tests.sim.container_farm import HOUR_S
@@ -45,7 +46,9 @@ def served(sim: Simulation) -> dict[str, int]:
     """Running tasks by image."""
     [swarm] = sim.world.swarms()
     service = swarm.services.named("web")
-    return dict(Counter(t.image.partition("@")[0] for t in service.tasks if t.state == "running" and t.wanted))
+    return dict(
+        Counter(unaliased(t.image).partition("@")[0] for t in service.tasks if t.state == "running" and t.wanted)
+    )
 
 
 @pytest.mark.parametrize("crash", [False, True])

@@ -6,7 +6,7 @@ from skep.controller.clusters import Topology
 from skep.controller.repository import SpecCatalog
 from skep.model.errors import SkepError
 from skep.model.images import alias, same_image
-from skep.model.spec import GroupSpec, Kind
+from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import spec_of
 
@@ -22,13 +22,20 @@ class GroupImages:
     def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins) -> None:
         self._catalog, self._topology, self._plugins = catalog, topology, plugins
 
-    async def alias_on(self, cluster: str, image: str, manager: Engine) -> str:
-        """The image's alias, if every node gets the image from this host and it is not known to be in a registry."""
-        groups, name = await self._groups(cluster), alias(image)
-        if not name or not groups or not all(lists(group, image) and self._copier(group) for group in groups):
+    async def alias_on(self, cluster: str, spec: WorkloadSpec, manager: Engine) -> str:
+        """The image's alias, if every node gets the image from this host and it is not known to be in a registry.
+
+        If replicas still run the tag itself, as after a failed release, it stays, so that they are not replaced.
+        """
+        groups, image = await self._groups(cluster), spec.image
+        if not alias(image) or not groups or not all(lists(group, image) and self._copier(group) for group in groups):
             return ""
         held = await manager.image(image)
-        return name if held and not held.digests and await manager.image(name) else ""
+        if held is None or held.digests or await manager.image(alias(image)) is None:
+            return ""
+        services = [one.id for one in await manager.services({"name": [spec.name]}) if one.name == spec.name]
+        tasks = await manager.tasks({"service": services}) if services else ()
+        return next((task.image for task in tasks if task.runs and same_image(task.image, image)), alias(image))
 
     async def pull_advice(self, cluster: str, image: str) -> str:
         """Advice for a failed pull, if this host has the image and some groups could copy it."""

@@ -171,7 +171,7 @@ class Workload:
     async def image_alias(self) -> str:
         """Implements image_digests.FindAlias."""
         images, manager = self.group_images, self.engine
-        return await images.alias_on(self.cluster, self.spec.image, manager) if images and manager else ""
+        return await images.alias_on(self.cluster, self.spec, manager) if images and manager else ""
 
     def _rendered_for(self, found: Service, fingerprint: str) -> JsonObject:
         """The desired spec, in the format that the service uses."""

@@ -104,7 +104,7 @@ class RecentImages:
         key = (live.id, live.version, image_of(origin.body), origin.resolve_image, resolve)
         self._chosen = {one: entry for one, entry in self._chosen.items() if now_s - entry[0] < RECENT_IMAGE_S}
         if not reuse or key not in self._chosen:
-            find_alias = partial(self._group_images.alias_on, cluster, spec.image, manager)
+            find_alias = partial(self._group_images.alias_on, cluster, spec, manager)
             image = await choose_image(manager, spec, live, find_alias, resolve=resolve, login=login)
             self._chosen[key] = (now_s, image)
         return self._chosen[key][1]
