@@ -277,13 +277,13 @@ class _Connection(asyncio.Protocol):
             exchange = self._waiting[0]
             if exchange.answer:
                 self._respond(self._waiting.popleft(), exchange.answer)
+            elif exchange.headers.pop(b"expect", b"").lower() == b"100-continue":
+                self.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             elif exchange.is_complete:
                 self._is_calling = True
                 call = self._loop.create_task(self._call(exchange))
                 self._server.calls.add(call)
                 call.add_done_callback(self._server.forget)
-            elif exchange.headers.pop(b"expect", b"").lower() == b"100-continue":
-                self.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
             else:
                 break
         if self.transport.is_closing():

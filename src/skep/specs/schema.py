@@ -1,20 +1,25 @@
-"""Declares schemas, and builds their validators from the annotations.
+"""Declares schemas, and checks values against their annotations.
 
-pydantic-core validates. pydantic would build the same validators, but its import would double a plugin's start-up time.
+msgspec stops at the first error, and pydantic's import would double a plugin's start-up time. Findings have the form of
+pydantic's errors, so that specs and the API's requests share their messages.
 """
 
+import math
+import operator
+import re
 from collections.abc import Callable, Iterator, Mapping
-from functools import cache
+from contextlib import suppress
+from functools import cache, partial
 from types import NoneType, UnionType
-from typing import Annotated, Any, Literal, Union, get_args, get_origin
+from typing import Annotated, Any, Literal, Union, dataclass_transform, get_args, get_origin
 
 import msgspec
-from pydantic_core import CoreConfig, CoreSchema, SchemaValidator, core_schema
 
 from skep.model.errors import Fault
 from skep.model.json import Json
 
 
+@dataclass_transform(frozen_default=True, field_specifiers=(msgspec.field,))
 class Properties(msgspec.Struct, frozen=True):
     """Base class of schemas: strict types, no unknown fields, immutable.
 
@@ -76,59 +81,154 @@ def documented(name: str) -> str:
     return "".join(_ACRONYMS.get(word, word.capitalize()) for word in name.split("_"))
 
 
+Check = Callable[[Any], Any]
+"""Returns the typed value, or raises MismatchError."""
+
+Finding = Mapping[str, Any]
+"""`type` names the rule, `loc` the place, `input` the value, and `ctx` the rule's arguments."""
+
+
+class MismatchError(Exception):
+    """A value does not fit its annotation."""
+
+    def __init__(self, findings: list[Finding]) -> None:
+        self.findings = findings
+        super().__init__()
+
+
+def _mismatch(rule: str, given: object, **arguments: object) -> MismatchError:
+    return MismatchError([{"type": rule, "loc": (), "input": given, "ctx": arguments}])
+
+
 @cache
-def validator(model: type[Properties]) -> SchemaValidator:
-    """Converts a dict with documented names to a `model`, or raises ValidationError with all findings."""
-    return SchemaValidator(_schema(model), _STRICT)
+def validator(model: type[Properties]) -> Check:
+    """Converts a dict with documented names to a `model`."""
+    fields = [(one.name, documented(one.name), _check(one.type), one.required) for one in msgspec.structs.fields(model)]
+
+    def check(given: Any) -> Properties:
+        _typed(dict, "dict_type", given)
+        wanted = [field for field in fields if field[3] or field[1] in given]
+        values = _all([(key, inner if key in given else _missing, given.get(key)) for _, key, inner, _ in wanted])
+        return model(**{field[0]: value for field, value in zip(wanted, values, strict=True)})
+
+    return check
 
 
-_STRICT = CoreConfig(strict=True, allow_inf_nan=False)
-_SCALARS = {str: "str", int: "int", float: "float", bool: "bool"}
-_LIMITS = ("gt", "ge", "lt", "le", "min_length", "max_length", "pattern")
-
-
-def _schema(annotation: object) -> CoreSchema:
+def _check(annotation: object) -> Check:
+    """Limits apply to the bare type. Each other mark wraps all earlier ones."""
     base, *marks = get_args(annotation) if get_origin(annotation) is Annotated else (annotation,)
-    schema: Any = _unmarked(base)
+    check = _unmarked(base)
     for limits in (mark for mark in marks if isinstance(mark, msgspec.Meta)):
-        schema |= {name: getattr(limits, name) for name in _LIMITS if getattr(limits, name) is not None}
+        check = partial(_limited, limits, check)
     for mark in marks:
-        if isinstance(mark, Before):
-            schema = core_schema.no_info_before_validator_function(mark.convert, schema)
-        elif isinstance(mark, After):
-            schema = core_schema.no_info_after_validator_function(mark.convert, schema)
-        elif isinstance(mark, Around):
-            schema = core_schema.no_info_wrap_validator_function(mark.convert, schema)
+        if isinstance(mark, Before | After | Around):
+            check = partial(_converted, mark, check)
         elif not isinstance(mark, msgspec.Meta | Opaque | Short):
             raise TypeError(f"schemas do not support the mark {mark!r}")
-    return schema
+    return check
 
 
-def _unmarked(annotation: Any) -> object:
+def _unmarked(annotation: Any) -> Check:
     origin, args = get_origin(annotation), get_args(annotation)
     if origin in (Union, UnionType):
-        choices = [_schema(arg) for arg in args if arg is not NoneType]
-        either = choices[0] if len(choices) == 1 else core_schema.union_schema([*choices])
-        return core_schema.nullable_schema(either) if NoneType in args else either
+        choices = [_check(arg) for arg in args if arg is not NoneType]
+        return lambda given: None if given is None and NoneType in args else _either(choices, given)
     if origin is Literal:
-        return core_schema.literal_schema(list(args))
+        return partial(_one_of, args)
     if origin is tuple:
-        return core_schema.tuple_variable_schema(_schema(args[0]))
+        return partial(_items, _check(args[0]))
     if origin is dict:
-        return core_schema.dict_schema(_schema(args[0]), _schema(args[1]))
+        return partial(_entries, _check(args[0]), _check(args[1]))
     if annotation in _SCALARS:
-        return {"type": _SCALARS[annotation]}
+        return _number if annotation is float else partial(_typed, annotation, _SCALARS[annotation])
     if isinstance(annotation, type) and issubclass(annotation, Properties):
-        return _object(annotation)
+        return validator(annotation)
     raise TypeError(f"schemas do not support the type {annotation!r}")
 
 
-def _object(model: type[Properties]) -> CoreSchema:
-    fields = {
-        one.name: core_schema.typed_dict_field(
-            _schema(one.type), required=one.required, validation_alias=documented(one.name)
+_SCALARS = {str: "string_type", int: "int_type", float: "float_type", bool: "bool_type"}
+
+_BOUNDS = {"le": "less_than_equal", "lt": "less_than", "ge": "greater_than_equal", "gt": "greater_than"}
+
+
+def _typed(kind: type, rule: str, given: Any) -> Any:
+    if not isinstance(given, kind) or (isinstance(given, bool) and kind is not bool):
+        raise _mismatch(rule, given)
+    return given
+
+
+def _number(given: Any) -> float:
+    if type(given) not in (int, float):
+        raise _mismatch("float_type", given)
+    with suppress(OverflowError):
+        if math.isfinite(given):
+            return float(given)
+    raise _mismatch("finite_number", given)
+
+
+def _one_of(choices: tuple[str, ...], given: Any) -> Any:
+    if given not in choices:
+        raise _mismatch(
+            "literal_error", given, expected=" or ".join(filter(None, (", ".join(choices[:-1]), choices[-1])))
         )
-        for one in msgspec.structs.fields(model)
-    }
-    given = core_schema.typed_dict_schema(fields, extra_behavior="forbid", config=_STRICT)
-    return core_schema.no_info_after_validator_function(lambda values: model(**values), given)
+    return given
+
+
+def _missing(given: None) -> None:
+    raise _mismatch("missing", given)
+
+
+def _either(choices: list[Check], given: Any) -> Any:
+    for choice in choices[:-1]:
+        with suppress(MismatchError):
+            return choice(given)
+    return choices[-1](given)
+
+
+def _items(item: Check, given: Any) -> tuple[object, ...]:
+    return tuple(_all([(index, item, one) for index, one in enumerate(_typed(tuple, "tuple_type", given))]))
+
+
+def _entries(key: Check, item: Check, given: Any) -> dict[object, object]:
+    entries = _typed(dict, "dict_type", given).items()
+    both = _all([part for name, one in entries for part in ((name, key, name), (name, item, one))])
+    return dict(zip(both[::2], both[1::2], strict=True))
+
+
+def _all(parts: list[tuple[str | int, Check, object]]) -> list[object]:
+    """Checks each value. Raises the findings of all, each below its name or index."""
+    values: list[object] = []
+    findings: list[Finding] = []
+    for place, check, given in parts:
+        try:
+            values.append(check(given))
+        except MismatchError as error:
+            findings += [{**finding, "loc": (place, *finding["loc"])} for finding in error.findings]
+    if findings:
+        raise MismatchError(findings)
+    return values
+
+
+def _limited(limits: msgspec.Meta, check: Check, given: Any) -> Any:
+    """A list that is too long gets no findings for its items."""
+    if limits.max_length is not None and isinstance(given, str | tuple | dict) and len(given) > limits.max_length:
+        raise _mismatch("too_long", given, max_length=limits.max_length)
+    value = check(given)
+    if limits.min_length is not None and len(value) < limits.min_length:
+        raise _mismatch("too_short", given)
+    if limits.pattern is not None and not re.fullmatch(limits.pattern, value):
+        raise _mismatch("value_error", given, error=f"String should match pattern '{limits.pattern}'")
+    for name, rule in _BOUNDS.items():
+        bound = getattr(limits, name)
+        if bound is not None and not getattr(operator, name)(value, bound):
+            raise _mismatch(rule, given, **{name: bound})
+    return value
+
+
+def _converted(mark: Before | After | Around, check: Check, given: Any) -> Any:
+    try:
+        if isinstance(mark, Around):
+            return mark.convert(given, check)
+        return check(mark.convert(given)) if isinstance(mark, Before) else mark.convert(check(given))
+    except ValueError as error:
+        raise _mismatch("value_error", given, error=error) from error

@@ -17,14 +17,13 @@ from functools import cache
 from typing import Annotated, TypeVar, Union, get_args, get_origin
 
 from msgspec import Meta, structs
-from pydantic_core import ErrorDetails, ValidationError
 
 from skep.durations import parse_duration
 from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value
-from skep.specs.schema import After, Before, Opaque, Properties, Short, documented, validator
+from skep.specs.schema import After, Before, Finding, MismatchError, Opaque, Properties, Short, documented, validator
 from skep.specs.short_forms import duplicates, image_fault, name_fault
 
 # --- File modes of secrets and configs
@@ -170,26 +169,25 @@ def objects(given: Mapping[str, object], field: str) -> Sequence[Mapping[str, ob
 # --- Error messages
 
 
-def faults_of(error: ValidationError) -> list[Fault]:
+def faults_of(error: MismatchError) -> list[Fault]:
     """One fault for each finding, in the order of the fields; without file and line."""
-    return [_fault(details) for details in error.errors(include_url=False)]
+    return [_fault(details) for details in error.findings]
 
 
-def _fault(details: ErrorDetails) -> Fault:
+def _fault(details: Finding) -> Fault:
     path = ROOT
     for part in details["loc"]:
-        if part != "[key]":
-            path = under(path, part)
+        path = under(path, part)
     return Fault(error_message(details), path)
 
 
-def error_message(details: ErrorDetails) -> str:
-    """The message for one pydantic error, to be printed after the path."""
+def error_message(details: Finding) -> str:
+    """The message for one finding or pydantic error, to be printed after the path."""
     if words := _WANTED.get(details["type"]):
         return f"must be {words}, not {_found(details['input'])}{_hint(details)}"
     if make := _MESSAGES.get(details["type"]):
         return make(details)
-    return details["msg"]
+    return str(details["msg"])
 
 
 def _found(given: object) -> str:
@@ -199,28 +197,28 @@ def _found(given: object) -> str:
     return Shape.NULL
 
 
-def _hint(details: ErrorDetails) -> str:
+def _hint(details: Finding) -> str:
     scalar = isinstance(details["input"], bool | int | float)
     return ": put it in quotes" if details["type"] == "string_type" and scalar else ""
 
 
-def _at_least(details: ErrorDetails) -> str:
+def _at_least(details: Finding) -> str:
     least = details["ctx"]["ge"]
     return "must not be negative" if least == 0 else f"must be at least {least:g}"
 
 
-def _one_of(details: ErrorDetails) -> str:
+def _one_of(details: Finding) -> str:
     given = details["input"]
     shown = f'"{given}"' if isinstance(given, str) and len(given) <= 40 else _found(given)
     return f"must be {details['ctx']['expected'].replace(chr(39), '')}, not {shown}"
 
 
-def _longest(details: ErrorDetails) -> str:
+def _longest(details: Finding) -> str:
     unit = "characters" if isinstance(details["input"], str) else "items"
     return f"must have at most {details['ctx']['max_length']} {unit}"
 
 
-def _bound(text: str, name: str) -> Callable[[ErrorDetails], str]:
+def _bound(text: str, name: str) -> Callable[[Finding], str]:
     return lambda details: text.format(str(details["ctx"][name]).removesuffix(".0"))
 
 
@@ -247,7 +245,7 @@ _WANTED = {
     "model_attributes_type": Shape.OBJECT,
 }
 
-_MESSAGES: Mapping[str, Callable[[ErrorDetails], str]] = {
+_MESSAGES: Mapping[str, Callable[[Finding], str]] = {
     "missing": lambda _: "is required",
     "string_too_short": lambda _: "must not be empty",
     "too_short": lambda _: "must not be empty",
@@ -379,8 +377,8 @@ def bind(node: Node, model: type[M], *, lenient: bool = False) -> tuple[M | None
     faults = binder.faults
     bound: M | None = None
     try:
-        bound = validator(model).validate_python(data)
-    except ValidationError as error:
+        bound = validator(model)(data)
+    except MismatchError as error:
         known = {fault.path for fault in faults} | set(binder.unusable)
         faults = faults + [fault for fault in faults_of(error) if not _below(fault.path, known)]
     known = {fault.path for fault in faults}
@@ -400,7 +398,7 @@ def _below(path: str, known: set[str]) -> bool:
 
 
 class _Binder:
-    """Converts a tree to pydantic's input, and collects the faults that pydantic cannot detect."""
+    """Converts a tree to a validator's input, and collects the faults that only the tree shows."""
 
     def __init__(self, lenient: bool) -> None:
         self._lenient = lenient

@@ -126,6 +126,7 @@ def run(name: str, level: int, serve: Serve) -> None:
     """
     log.write_directly(LEVELS[level])
     gc.freeze()  # imported objects live as long as the process
+    gc.enable()
     try:
         asyncio.run(_run(name, serve))
     except Exception as error:  # the traceback is shown only with --log 5
