@@ -95,6 +95,8 @@ class GroupCache:
         self.patience_s = PATIENCE_S
         self.stopped: frozenset[str] = frozenset()
         """The machines that were stopped at the last observation."""
+        self.converted: tuple[object, tuple[Member, ...]] = None, ()
+        """The inputs and the members of the last observation."""
         self._nodes: dict[str, MachineNode] = {}
         self._properties = NULL
         self._healths: dict[str, tuple[float, MemberHealth]] = {}
@@ -506,15 +508,27 @@ class GroupActuator:
             await self._tokens.look(group.place.cluster, awaited=any(h.health is Health.UNKNOWN for h in healths))
         self._see((*listed, *strays))
         drifts = await self._drifts(group, listed)
-        source = group.spec.instance.plugin
-        members = [
-            *(
+        members = self._members(listed, healths, drifts, strays)
+        return Observed(members, frozenset(silent))
+
+    def _members(
+        self,
+        listed: Sequence[InstanceDescription],
+        healths: Sequence[MemberHealth],
+        drifts: Sequence[tuple[str, ...] | None],
+        strays: Sequence[InstanceDescription],
+    ) -> tuple[Member, ...]:
+        """Convert the machines for the planner, unless they are the same as at the last observation."""
+        source = self._group.spec.instance.plugin
+        inputs = (self._group.spec, self._group.first, *map(tuple, (listed, healths, drifts, strays)))
+        if inputs != self._memory.converted[0]:
+            own = (
                 machine_identity.member(d, _if_silent(h) if drift is None else h, drift or (), source, self._made_of(d))
                 for d, h, drift in zip(listed, healths, drifts, strict=True)
-            ),
-            *(machine_identity.member(d, UNKNOWN_HEALTH, (), source) for d in strays),
-        ]
-        return Observed(tuple(members), frozenset(silent))
+            )
+            others = (machine_identity.member(d, UNKNOWN_HEALTH, (), source) for d in strays)
+            self._memory.converted = inputs, (*own, *others)
+        return self._memory.converted[1]
 
     def _made_of(self, machine: InstanceDescription) -> str:
         """Computed once for all machines that have the same hashes."""
