@@ -117,8 +117,18 @@ def test_without_an_engine_and_without_clusters_it_says_so_and_ends(tmp_path: Pa
 
 
 HEAVY = (
-    *("aiodocker", "cryptography", "libcloud", "prometheus_client", "pydantic.v1", "pygments", "rich", "ruamel"),
-    *("websockets", "skep.api.stacks", "skep.controller.stacks.reconciler", "skep.specs.compose"),
+    *(
+        "aiodocker",
+        "cryptography",
+        "jinja2",
+        "libcloud",
+        "prometheus_client",
+        "pydantic.v1",
+        "pygments",
+        "rich",
+        "ruamel",
+    ),
+    *("websockets", "skep.api.bodies", "skep.controller.stacks.reconciler", "skep.specs.compose"),
 )
 """Modules that `skep serve` imports only when a request or a setting needs them."""
 

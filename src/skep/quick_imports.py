@@ -50,7 +50,11 @@ def import_aiohttp() -> None:
 
 
 def _import_fastapi() -> None:
-    """FastAPI builds the models of OpenAPI at once, and imports pydantic 1 only to reject that version's models."""
+    """FastAPI builds the models of OpenAPI at once, and imports pydantic 1 only to reject that version's models.
+
+    pydantic would also search all installed packages for its plugins.
+    """
+    os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "1")
     sys.modules.setdefault("pydantic.v1", None)  # type: ignore[arg-type]
     defaults = import_module("pydantic").BaseModel.model_config
     defaults["defer_build"] = True

@@ -161,7 +161,7 @@ def test_others_are_answered_while_a_hostile_file_is_read(tmp_path: Path, monkey
         assert answered.wait(60)
         return prepared(file)
 
-    monkeypatch.setattr("skep.api.routes.prepared", read_until_answered)
+    monkeypatch.setattr("skep.api.file_parser.prepared", read_until_answered)
     body = json.dumps({"files": [{"name": "a.yaml", "text": "a: !x"}]}).encode()
     with running(FrontDouble([GROUP, WORKLOAD]), tmp_path / "s") as server, ThreadPoolExecutor(1) as pool:
         hostile = pool.submit(server.ask, "POST", "/v1/check", body, {"Content-Type": "application/json"})

@@ -4,9 +4,10 @@ from typing import Literal
 
 from fastapi import APIRouter
 
+from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute
 from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.errors import COMMON_ERRORS, problems
-from skep.api.schemas import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute, answer, answers
+from skep.api.schemas import answer, answers
 from skep.model.spec import Key, Kind
 from skep.model.views import DryRun, PlanView
 

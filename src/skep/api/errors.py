@@ -224,4 +224,9 @@ class JsonLine(JSONResponse):
         return bytes(super().render(content)) + b"\n"
 
 
+def json_line(*parts: bytes) -> Response:
+    """Like JsonLine, for JSON that is already serialised."""
+    return Response(b"".join([*parts, b"\n"]), media_type="application/json")
+
+
 PLAIN_TEXT: dict[str, Any] = {"text/plain": {"schema": {"type": "string"}}}

@@ -8,7 +8,7 @@ from fastapi import APIRouter, Header, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
 from skep.api.control_plane_api import ControlPlaneApi, until_stop
-from skep.api.errors import COMMON_ERRORS
+from skep.api.errors import COMMON_ERRORS, json_line
 from skep.api.schemas import ENCODED_AT_ONCE, answer, answers, json_array, json_parts
 from skep.model.dataclass import dataclass
 from skep.model.errors import SkepError
@@ -56,8 +56,8 @@ def events_router(front: ControlPlaneApi) -> APIRouter:
     ) -> Response:
         found = await until_stop(request, front.events(since, wait_s, key)) or ()
         if len(found) <= ENCODED_AT_ONCE:
-            return Response(await json_array(found) + b"\n", media_type="application/json")
-        return StreamingResponse(_json_line(found), media_type="application/json")
+            return json_line(await json_array(found))
+        return StreamingResponse(_long_list(found), media_type="application/json")
 
     @router.get("/stream", operation_id="stream_events", response_class=StreamingResponse, responses=_STREAM)
     async def stream(
@@ -82,7 +82,7 @@ async def newest_event(front: ControlPlaneApi) -> int:
     return events[-1].seq if events else 0
 
 
-async def _json_line(events: Sequence[Event]) -> AsyncIterator[bytes]:
+async def _long_list(events: Sequence[Event]) -> AsyncIterator[bytes]:
     """A long list is serialised as the client reads it, so it takes little memory and other requests run meanwhile."""
     async for part in json_parts(events):
         yield part

@@ -1,36 +1,19 @@
-"""Request and response bodies of the API.
+"""The JSON of the API: field names, and the response schemas, which are generated from the model's dataclasses.
 
-Field names are camelCase, and the suffix `_s` becomes `Seconds`. Requests are validated strictly. Response schemas are
-generated from the model's dataclasses.
+Field names are camelCase, and the suffix `_s` becomes `Seconds`.
 """
 
 import asyncio
-import json
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import fields, is_dataclass
-from email.message import Message
 from functools import lru_cache
 from operator import attrgetter
 from types import GenericAlias, UnionType
-from typing import Annotated, Any, Literal, NoReturn, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
 
 import msgspec
-from fastapi import HTTPException, Query, Request, Response
-from fastapi.routing import APIRoute
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, create_model
+from pydantic import BaseModel, ConfigDict, create_model
 from pydantic.alias_generators import to_camel
-
-from skep.specs.validation import COUNT_MAX
-
-FILES_MAX = 1_000
-"""Files in one request: the same as specs.parse.DOCUMENTS_MAX."""
-
-FILE_NAME_MAX = 4_096
-"""Characters in a file's name: PATH_MAX of Linux. It is repeated by each fault of the file."""
-
-
-WHY_MAX = 1_000
-"""Characters in a reason. It is stored with each revision and shown in a table cell."""
 
 
 def json_name(name: str) -> str:
@@ -50,130 +33,6 @@ class _Answer(Body):
     """Many response schemas only describe a route, so each is built on first use."""
 
     model_config = ConfigDict(defer_build=True)
-
-
-class FileBody(Body):
-    """A spec file. Errors refer to it by `name`."""
-
-    name: Annotated[str, Field(max_length=FILE_NAME_MAX)]
-    text: str
-
-
-Why = Annotated[str, Field(max_length=WHY_MAX)]
-# fail_fast: a million invalid files must not produce a million faults.
-Files = Annotated[list[FileBody], Field(min_length=1, max_length=FILES_MAX, fail_fast=True)]
-KindName = Literal["group", "workload", "stack"]
-
-
-def _whole(given: object) -> object:
-    """JSON Schema counts 5.0 as an integer, so the API must accept it."""
-    return int(given) if isinstance(given, float) and given.is_integer() else given
-
-
-IfGeneration = Annotated[int, Field(ge=0), BeforeValidator(_whole)] | None
-"""The required generation, or 0 if the object must not exist. A mismatch returns 409 and changes nothing."""
-IfGenerationQuery = Annotated[int | None, Query(ge=0)]
-
-
-class GenerationBody(Body):
-    """The required generation of the object with this key, or 0 if it must not exist."""
-
-    key: Annotated[str, Field(max_length=FILE_NAME_MAX)]
-    generation: Annotated[int, Field(ge=0), BeforeValidator(_whole)]
-
-
-class ApplyBody(Body):
-    """Files to apply, all or none. adopt: take over existing members that lack skep's labels. resolve: resolve image
-    tags again. kind: accept only this kind. why: a reason, stored with each revision. ifGeneration: the required
-    generation of the single object in the files, or 0 if it must not exist. registryAuth: values of Docker's
-    X-Registry-Auth header, by stack and image. ifGenerations: like ifGeneration, for several objects."""
-
-    files: Files
-    registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
-    adopt: bool = False
-    resolve: bool = False
-    kind: KindName | None = None
-    why: Why = ""
-    if_generation: IfGeneration = None
-    if_generations: list[GenerationBody] = Field(default_factory=list, max_length=FILES_MAX, fail_fast=True)
-
-
-class PlanBody(Body):
-    """Files to preview. adopt, resolve and kind work as in apply. cachedImages: for stacks, reuse the registry
-    responses of the last five minutes' plans."""
-
-    files: Files
-    adopt: bool = False
-    resolve: bool = False
-    kind: KindName | None = None
-    cached_images: bool = False
-
-
-class CheckBody(Body):
-    """Files to validate. The response lists their keys."""
-
-    files: Files
-
-
-class DeleteBody(Body):
-    """Files that name the objects to delete. cascade: also delete their dependents. orphan: leave their members
-    running; cannot be combined with cascade. why and ifGeneration work as in apply."""
-
-    files: Files
-    cascade: bool = False
-    orphan: bool = False
-    why: Why = ""
-    if_generation: IfGeneration = None
-
-
-class LinkBody(Body):
-    """role: the link's permissions. uid: the local user who may use it, besides root and the server's user; null for
-    every user. rotate: first revoke all earlier links."""
-
-    role: Literal["admin", "viewer"]
-    uid: Annotated[int, Field(ge=0, le=2**32 - 2), BeforeValidator(_whole)] | None = None
-    rotate: bool = False
-
-
-class ScaleBody(Body):
-    """count: the desired number of members. why and ifGeneration work as in apply."""
-
-    count: Annotated[int, Field(ge=0, le=COUNT_MAX), BeforeValidator(_whole)]
-    why: Why = ""
-    if_generation: IfGeneration = None
-
-
-class RollbackBody(Body):
-    """to: the generation to roll back to; defaults to the previous template. why and ifGeneration work as in apply."""
-
-    to: Annotated[int, Field(ge=1), BeforeValidator(_whole)] | None = None
-    why: Why = ""
-    if_generation: IfGeneration = None
-
-
-class ActivateBody(Body):
-    """cluster: the node's cluster; defaults to searching all. why: a reason, shown in events. dryRun: only check the
-    request and report the node."""
-
-    cluster: str = ""
-    why: Why = ""
-    dry_run: bool = False
-
-
-class DrainBody(ActivateBody):
-    """cluster: the node's cluster; defaults to searching all. why: a reason, shown with the node and in events.
-    force: drain even if services lose availability. dryRun: only report the effects."""
-
-    force: bool = False
-
-
-class RecoverBody(Body):
-    """manager: the manager to recover from, as named in the list of clusters; defaults to the only surviving one.
-    confirmed: run the recovery instead of previewing it. why: a reason, shown in events."""
-
-    manager: str = ""
-    confirmed: bool = False
-    why: Why = ""
 
 
 @lru_cache(maxsize=64)
@@ -220,89 +79,3 @@ async def json_parts(items: Sequence[Any]) -> AsyncIterator[bytes]:
 async def json_array(items: Sequence[Any]) -> bytes:
     """The pieces of `json_parts` as one text."""
     return b"".join([part async for part in json_parts(items)])
-
-
-# --- Strict JSON: no duplicate keys, no NaN, limited depth and size
-
-OBJECTS_MAX = 10_000
-"""Objects in one body: ten times FILES_MAX. Each object can produce a fault."""
-
-FIELDS_MAX = 100
-"""Fields in one object: over ten times as many as any valid body has."""
-
-
-def strict_json(raw: bytes) -> Any:
-    """Parse a request body. Raises JSONDecodeError if it is invalid."""
-    try:
-        text = raw.decode()
-        value = json.loads(text, object_pairs_hook=_Objects(), parse_constant=_no_constant)
-        if "\\u" in text:
-            json.dumps(value, ensure_ascii=False).encode()
-    except json.JSONDecodeError:
-        raise
-    except UnicodeError as error:
-        raise _fault("the body is not UTF-8, or has an unpaired surrogate") from error
-    except RecursionError as error:
-        raise _fault("values are nested too deeply") from error
-    except ValueError as error:  # an integer of thousands of digits
-        raise _fault("a number has too many digits") from error
-    return value
-
-
-class _Objects:
-    """Makes dicts of pairs, and counts them."""
-
-    def __init__(self) -> None:
-        self._count = 0
-
-    def __call__(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-        self._count += 1
-        if self._count > OBJECTS_MAX:
-            raise _fault(f"a body may have at most {OBJECTS_MAX} objects")
-        if len(pairs) > FIELDS_MAX:
-            raise _fault(f"an object may have at most {FIELDS_MAX} fields")
-        made = dict(pairs)
-        if len(made) < len(pairs):
-            raise _fault("a field is written twice")
-        return made
-
-
-def _no_constant(name: str) -> NoReturn:
-    raise _fault(f"{name} is not a valid JSON number")
-
-
-def _fault(message: str) -> json.JSONDecodeError:
-    return json.JSONDecodeError(message, "", 0)
-
-
-class _StrictRequest(Request):
-    async def json(self) -> Any:
-        return strict_json(await self.body())
-
-
-class StrictRoute(APIRoute):
-    """A route that parses its body with `strict_json`, and returns 415 unless the Content-Type is JSON.
-
-    Browsers send other content types across sites without a CORS preflight. A web page could use that to send requests
-    with the browser's client certificate.
-    """
-
-    def get_route_handler(self) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        """Wrap FastAPI's handler with strict parsing."""
-        handle: Callable[[Request], Awaitable[Response]] = super().get_route_handler()
-
-        async def strict(plain: Request) -> Response:
-            request = _StrictRequest(plain.scope, plain.receive)
-            if self.body_field and not _is_json(request.headers.get("content-type", "")) and await request.body():
-                raise HTTPException(415)
-            return await handle(request)
-
-        return strict
-
-
-def _is_json(content_type: str) -> bool:
-    """Matches FastAPI's own check. FastAPI leaves other bodies unparsed."""
-    message = Message()
-    message["content-type"] = content_type
-    kind, _, name = message.get_content_type().partition("/")
-    return kind == "application" and (name == "json" or name.endswith("+json"))

@@ -6,9 +6,10 @@ from typing import Literal
 from fastapi import APIRouter, Request
 
 from skep.api.access import Role
+from skep.api.bodies import LinkBody, StrictRoute
 from skep.api.control_plane_api import ControlPlaneApi, may_change, who
 from skep.api.errors import COMMON_ERRORS, problems
-from skep.api.schemas import LinkBody, StrictRoute, answer
+from skep.api.schemas import answer
 from skep.api.web_server import FLAG, WebServer
 from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError

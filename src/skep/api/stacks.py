@@ -13,20 +13,11 @@ from fastapi import APIRouter, Header, Query, Request
 from fastapi.responses import StreamingResponse
 from pydantic import Field
 
+from skep.api.bodies import FILE_NAME_MAX, FILES_MAX, FileBody, IfGeneration, StrictRoute, Why
 from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.logs import LOG_STREAM, Since, Tail, log_options, log_response
-from skep.api.schemas import (
-    FILE_NAME_MAX,
-    FILES_MAX,
-    Body,
-    FileBody,
-    IfGeneration,
-    StrictRoute,
-    Why,
-    answer,
-    answers,
-)
+from skep.api.schemas import Body, answer, answers
 from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec

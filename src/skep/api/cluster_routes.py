@@ -1,0 +1,61 @@
+"""The routes of clusters and their nodes."""
+
+from fastapi import APIRouter, Request
+
+from skep.api.bodies import ActivateBody, DrainBody, RecoverBody, StrictRoute
+from skep.api.control_plane_api import ControlPlaneApi, who
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.schemas import answer, answers
+from skep.model.views import (
+    ClusterView,
+    NodeChangeView,
+    NodeListView,
+    RecoveryView,
+)
+
+
+def clusters_router(front: ControlPlaneApi) -> APIRouter:
+    """The routes below /v1/clusters."""
+    router = APIRouter(route_class=StrictRoute, responses=COMMON_ERRORS)
+
+    @router.get("", response_model=answers(ClusterView), operation_id="clusters", tags=["status"])
+    async def clusters() -> tuple[ClusterView, ...]:
+        return await front.clusters()
+
+    @router.post(
+        "/{name}/recover",
+        response_model=answer(RecoveryView),
+        operation_id="recover",
+        tags=["clusters"],
+        responses=problems(404, 409, 415, 502),
+    )
+    async def recover(name: str, body: RecoverBody, request: Request) -> RecoveryView:
+        """Recover a Swarm that has lost its quorum from a surviving manager."""
+        return await front.recover(name, body.manager, who(request), body.why, confirmed=body.confirmed)
+
+    return router
+
+
+def nodes_router(front: ControlPlaneApi) -> APIRouter:
+    """The routes below /v1/nodes."""
+    router = APIRouter(tags=["nodes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
+    change, with_body = answer(NodeChangeView), problems(415, 502)
+
+    @router.get("", response_model=answer(NodeListView), operation_id="list_nodes")
+    async def nodes(cluster: str = "") -> NodeListView:
+        """List the nodes of one Swarm, or of all."""
+        return await front.nodes(cluster)
+
+    @router.post("/{name}/drain", response_model=change, operation_id="drain_node", responses=with_body)
+    async def drain(name: str, request: Request, body: DrainBody | None = None) -> NodeChangeView:
+        """Start to drain a node. name: its hostname, ID or address, or its machine's ID or logical ID."""
+        body = body or DrainBody()
+        return await front.drain(name, body.cluster, who(request), body.why, force=body.force, dry_run=body.dry_run)
+
+    @router.post("/{name}/activate", response_model=change, operation_id="activate_node", responses=with_body)
+    async def activate(name: str, request: Request, body: ActivateBody | None = None) -> NodeChangeView:
+        """Let a drained or paused node take replicas again. Cancels a drain in progress."""
+        body = body or ActivateBody()
+        return await front.activate(name, body.cluster, who(request), body.why, dry_run=body.dry_run)
+
+    return router

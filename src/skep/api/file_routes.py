@@ -1,0 +1,59 @@
+"""The routes that take spec files."""
+
+from collections.abc import Iterable
+from typing import Annotated
+
+from fastapi import APIRouter, Query, Request
+
+from skep.api.bodies import ApplyBody, CheckBody, DeleteBody, FileBody, KindName, PlanBody, StrictRoute
+from skep.api.control_plane_api import ControlPlaneApi, Removal, who
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.file_parser import FileParser
+from skep.api.schemas import answers
+from skep.model.spec import Kind
+from skep.model.views import (
+    ApplyOptions,
+    ChangeView,
+    PlanView,
+)
+
+Large = Annotated[bool, Query(description="`true` allows a body of 16 MiB, for the configs and secrets of stacks.")]
+"""`BodyLimit` acts on this parameter, before the route runs."""
+
+
+def files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
+    """POST /v1/apply, /plan, /check and /delete."""
+    router = APIRouter(tags=["specs"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(409, 415, 502))
+
+    @router.post("/apply", response_model=answers(ChangeView), operation_id="apply")
+    async def apply(body: ApplyBody, request: Request, large: Large = False) -> tuple[ChangeView, ...]:
+        files = await reading.read(_texts(body.files))
+        generations = {one.key: one.generation for one in body.if_generations}
+        options = ApplyOptions(
+            _kind(body.kind), body.adopt, body.resolve, body.why, body.if_generation, body.registry_auth, generations
+        )
+        return await front.apply(files, who(request), options)
+
+    @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
+    async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
+        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, cached_images=body.cached_images)
+        return await front.plan(await reading.read(_texts(body.files)), options)
+
+    @router.post("/check", response_model=list[str], operation_id="check")
+    async def check(body: CheckBody, large: Large = False) -> tuple[str, ...]:
+        return await front.check(await reading.read(_texts(body.files)))
+
+    @router.post("/delete", response_model=answers(ChangeView), operation_id="delete")
+    async def delete(body: DeleteBody, request: Request) -> tuple[ChangeView, ...]:
+        removal = Removal(who(request), body.cascade, body.orphan, body.why, body.if_generation)
+        return await removal.of_files(front, await reading.read(_texts(body.files)))
+
+    return router
+
+
+def _texts(files: Iterable[FileBody]) -> list[tuple[str, str]]:
+    return [(file.name, file.text) for file in files]
+
+
+def _kind(name: KindName | None) -> Kind | None:
+    return Kind(name) if name else None
