@@ -180,6 +180,7 @@ HOSTILE = {
 
 
 @pytest.mark.parametrize("what", HOSTILE)
+@pytest.mark.slow
 def test_a_small_body_can_not_be_made_large(server: Process, what: str) -> None:
     server.forget_peak()
     before = server.peak_bytes()

@@ -61,6 +61,7 @@ def test_answers_are_as_the_document_tells(case: schemathesis.Case, whole: Runni
 
 @finite.parametrize()
 @settings(max_examples=3, suppress_health_check=list(HealthCheck))
+@pytest.mark.slow
 def test_they_are_on_the_unix_socket_too(case: schemathesis.Case, whole: Running) -> None:
     with requests.Session() as session:
         session.mount("http://skep", UnixAdapter(whole.path))
@@ -69,6 +70,7 @@ def test_they_are_on_the_unix_socket_too(case: schemathesis.Case, whole: Running
 
 @finite.parametrize()
 @settings(max_examples=3, suppress_health_check=list(HealthCheck))
+@pytest.mark.slow
 def test_and_over_tls_for_whoever_shows_a_certificate(case: schemathesis.Case, over_tls: TlsRunning) -> None:
     authority = over_tls.authority
     ann = authority.issue(Subject("ann"))

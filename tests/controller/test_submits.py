@@ -60,6 +60,7 @@ def _looks(submit: Submit, submits: int) -> int:
         pytest.param(_at_once, id="all at once"),
     ],
 )
+@pytest.mark.slow
 def test_ten_thousand_submits_of_one_name_are_a_handful_of_looks(submit: Submit) -> None:
     assert _looks(submit, SUBMITS) <= _looks(submit, 1) + MORE_MAX
 

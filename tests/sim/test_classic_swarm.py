@@ -116,6 +116,7 @@ def test_what_falls_out_of_the_managers_memory_is_not_made_again() -> None:
 
 @pytest.mark.parametrize("twentieths", [0, 1, 2, 3, 5, 8, 12])
 @pytest.mark.parametrize("fault", ["", "unreported", "overtaken"])
+@pytest.mark.slow
 def test_f3_a_controller_that_dies_while_it_makes_them_makes_no_doubles(twentieths: int, fault: str) -> None:
     """What it made just before may be in no list, and its record may say no more of it."""
 

@@ -43,6 +43,7 @@ def test_f3_a_controller_that_dies_at_any_act_of_a_scale_from_0_to_10_leaves_exa
     ],
     ids=["rolls", "scales down", "rolls to another count", "removes"],
 )
+@pytest.mark.slow
 def test_w42_a_controller_that_dies_at_any_act_while_it_changes_them_is_safe_and_arrives(
     before: Document, after: Document | None
 ) -> None:

@@ -263,6 +263,7 @@ def repairs_s(seed: int, beside: str) -> list[float]:
     return took_s
 
 
+@pytest.mark.slow
 def test_f7_a_crash_loop_disturbs_no_other_workload() -> None:
     """Others are repaired as fast as beside one that is well, 10 % more or less."""
     beside = {image: mean(s for seed in SEEDS for s in repairs_s(seed, image)) for image in ("web:1", "web:bad")}

@@ -33,6 +33,7 @@ def swept(side: int, before: Document | None, after: Document) -> list[Counter[S
 
 @pytest.mark.parametrize("side", [1, -1], ids=["before", "after"])
 @pytest.mark.parametrize("image", [QUICK, LONG], ids=["quick", "long"])
+@pytest.mark.slow
 def test_f3_a_controller_that_dies_at_any_act_of_a_job_runs_each_part_of_it_once(side: int, image: str) -> None:
     runs = swept(side, None, job("web0", 5, image))
     assert len(runs) > 15

@@ -132,6 +132,7 @@ def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool) -> None:
     ],
     ids=["nothing", "more workers", "fewer workers", "other workers", "more managers", "more", "fewer", "other", "new"],
 )
+@pytest.mark.slow
 def test_what_came_after_it_runs_on(after: tuple[dict[str, object], ...]) -> None:
     async def main() -> None:
         sim = simulation(1)

@@ -53,6 +53,7 @@ async def _rolled(crash_at: int, left: int) -> bool:
 
 @pytest.mark.parametrize("left", [0, 1])
 @pytest.mark.parametrize("sign", [1, -1])
+@pytest.mark.slow
 def test_w42_the_last_one_that_serves_is_not_removed_for_what_was_decided_before_skep_died(
     sign: int, left: int
 ) -> None:

@@ -223,6 +223,7 @@ def test_w47_a_rollback_that_fails_is_not_rolled_back_but_stands_still() -> None
     badly("web:ends-late", body)
 
 
+@pytest.mark.slow
 def test_w47_a_rollback_ends_also_where_what_served_gets_sick_at_the_moment_when_it_begins() -> None:
     """Nothing is missing then, and nothing of what failed is left: still it stands still, or was complete once."""
 
@@ -335,6 +336,7 @@ def rolled_back(seed: int) -> None:
 
 
 @pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=12))
+@pytest.mark.slow
 def test_f11_a_bad_roll_goes_back_or_stands_still_whenever_skep_dies(first: int) -> None:
     for seed in [first] if _ONE else range(first, first + BATCH):
         rolled_back(seed)

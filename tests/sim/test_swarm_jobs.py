@@ -38,6 +38,7 @@ def detail(views: tuple[KeyView, ...]) -> str:
     return next(c.message for c in of_web(views).conditions if c.type is ConditionType.PROGRESSING)
 
 
+@pytest.mark.slow
 def test_w46_a_job_that_runs_for_longer_than_a_roll_may_stand_still_is_not_late() -> None:
     """As on plain Engines."""
 

@@ -104,6 +104,7 @@ def test_w47_where_a_swarm_waits_for_ever_the_deadline_brings_the_old_one_back()
 
 
 @pytest.mark.parametrize("seed", [1, 13])
+@pytest.mark.slow
 def test_w47_a_rollback_that_fails_on_a_swarm_is_paused_and_stays_so(seed: int) -> None:
     """At the deadline, or where an old task is left when the Swarm turns to the spec that skep set."""
 
@@ -125,6 +126,7 @@ def test_w47_a_rollback_that_fails_on_a_swarm_is_paused_and_stays_so(seed: int) 
 
 
 @pytest.mark.parametrize("more", [{}, {"FailureAction": "rollback"}], ids=["reported", "rolled back"])
+@pytest.mark.slow
 def test_w46_a_roll_that_takes_longer_than_its_deadline_is_not_late_while_it_comes_on(more: dict[str, object]) -> None:
     """Nor is the way back, on which some already are what they shall be."""
 
