@@ -29,7 +29,7 @@ finally:
 """
 OWN = ("client", "documents", "json_text", "log", "main", "plugins")
 ALWAYS = {"__future__", "_json", "_socket", "skep", "skep.blocking_http", "skep.discovery", "skep.infrakit"}
-ALWAYS |= {"skep.infrakit.cli", *(f"skep.infrakit.cli.{name}" for name in OWN)}
+ALWAYS |= {"skep.user_text", "skep.infrakit.cli", *(f"skep.infrakit.cli.{name}" for name in OWN)}
 """Of the standard library only what is written in C: its Python modules bring others, and each costs its time."""
 
 
