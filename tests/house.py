@@ -8,7 +8,7 @@ from pathlib import Path
 FUNCTION_LINES_MAX = 60
 
 _BASE = frozenset({"model", "ports", "specs", "files", "logs", "user_text"})
-_ADAPTERS = frozenset({"store", "docker", "plugins", "api", "settings", "http_client", "clock"})
+_ADAPTERS = frozenset({"store", "docker", "plugins", "api", "settings", "folders", "http_client", "clock"})
 _CORE = _BASE | _ADAPTERS | {"planner", "controller"}
 _LIGHT = frozenset({"discovery", "durations", "blocking_http", "user_text"})
 MAY_IMPORT = {
@@ -26,7 +26,8 @@ MAY_IMPORT = {
     "ports": frozenset({"model"}),
     "specs": frozenset({"model", "durations", "user_text"}),
     "planner": frozenset({"model"}),
-    "settings": frozenset({"model", "specs", "discovery", "user_text"}),
+    "folders": frozenset({"model", "discovery"}),
+    "settings": frozenset({"model", "specs", "discovery", "folders", "user_text"}),
     "certificates": _BASE,
     "store": _BASE,
     "node_drain": frozenset({"model", "ports", "logs"}),

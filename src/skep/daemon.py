@@ -35,6 +35,7 @@ from skep.docker.engine import DockerEngine, DockerEngines
 from skep.docker.node_image import NodeImages, build_example_image
 from skep.docker.registry_auth import Logins
 from skep.docker.routes import Access, check_for_machines, docker_folder, find_engine, host_tls
+from skep.folders import home_or_root, plugins_folder
 from skep.http_client import UrlFetch
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.logs import configure
@@ -49,7 +50,6 @@ from skep.plugins.flavors.combo import ComboFlavor
 from skep.plugins.registry import PluginRegistry, UnavailableInstances
 from skep.ports import Engine, Engines, InstancePlugin
 from skep.settings import Settings
-from skep.settings.folders import home_or_root, plugins_folder
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets, check_alone
 

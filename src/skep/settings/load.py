@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from skep.folders import default_state_dir
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, NodeEndpoint, Setting, Settings, Value
-from skep.settings.folders import default_state_dir
 from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, node_template_fault, without_password
 from skep.specs.short_forms import duplicates, name_fault
 from skep.user_text import decode, space_hint

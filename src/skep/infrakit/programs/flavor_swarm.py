@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from skep.clock import SystemClock
+from skep.folders import plugins_folder
 from skep.http_client import UrlFetch
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.engines import ProgramEngines
@@ -16,7 +17,6 @@ from skep.infrakit.programs.state_folder import state_folder
 from skep.infrakit.rpc_server import flavor_methods, rpc_app
 from skep.plugins.flavors.swarm import SwarmFlavor
 from skep.plugins.flavors.swarm_host import HostCluster, SwarmIdFile
-from skep.settings.folders import plugins_folder
 from skep.specs.endpoints import endpoint_fault
 
 

@@ -19,6 +19,7 @@ from skep.controller.clusters import ClusterRegistry
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import Wakeups
+from skep.folders import plugins_folder
 from skep.infrakit.group_plugin import CommittedGroups
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.program import Duration, default_folder, plugin_command, run
@@ -29,7 +30,6 @@ from skep.model.errors import BugError
 from skep.model.state import Limits
 from skep.planner.draft import BURST_MAX
 from skep.ports import Clock, Engine, Plugins, Store
-from skep.settings.folders import plugins_folder
 from skep.store.memory import MemoryStore
 from skep.store.sqlite import SqliteStore
 

@@ -9,13 +9,13 @@ import click
 
 from skep.clock import SystemClock
 from skep.docker.node_image import NodeImages
+from skep.folders import home_or_root
 from skep.infrakit.plugin_server import Application
 from skep.infrakit.programs.engines import ProgramEngines
 from skep.infrakit.programs.program import default_folder, plugin_command, run
 from skep.infrakit.rpc_server import instance_methods, rpc_app
 from skep.plugins.docker.instances import DockerInstances
 from skep.quick_imports import import_aiohttp
-from skep.settings.folders import home_or_root
 from skep.store.state_dir import StateLock, check_alone
 
 PULL_TIMEOUT_S = 5.0

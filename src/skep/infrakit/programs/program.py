@@ -14,11 +14,11 @@ import click
 
 from skep import __version__
 from skep.durations import parse_duration
+from skep.folders import home_folder, plugins_folder
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
 from skep.logs import log
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError
-from skep.settings.folders import home_folder, plugins_folder
 
 LEVELS = ("critical", "critical", "error", "warning", "info", "debug")
 """Go's panic, fatal, error, warn, info and debug, by their numbers."""
