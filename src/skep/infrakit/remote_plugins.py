@@ -148,6 +148,8 @@ class RemoteFlavor(_Remote):
         except RejectedError as error:
             raise NotReadyError(str(error)) from error
         prepared = self._read("Prepare", answer, rpc_messages.read_spec)
+        if spec.tags.keys() <= prepared.tags.keys():
+            return prepared
         return replace(prepared, tags={**spec.tags, **prepared.tags})
 
     async def healthy(self, properties: RawJson, instances: Sequence[InstanceDescription]) -> Sequence[MemberHealth]:

@@ -63,9 +63,10 @@ def compact_properties(properties: RawJson) -> str:
 def encoded(name: str, spec: InstanceSpec, properties: str) -> str:
     """Format ID, LogicalID, Tags and Spec like Go's `json.MarshalIndent(v, "  ", "  ")`."""
     logical_id = "null" if spec.logical_id is None else go_string(spec.logical_id)
+    tags = _tags(spec.tags, _NEWLINES[1])
     inner = {
         "Properties": _indent_json(properties, _NEWLINES[2]),
-        "Tags": _tags(spec.tags, _NEWLINES[2]),
+        "Tags": tags.replace("\n", "\n" + _STEP),
         "Init": go_string(spec.init),
         "LogicalID": logical_id,
         "Attachments": _attachments(spec.attachments, _NEWLINES[2]),
@@ -73,7 +74,7 @@ def encoded(name: str, spec: InstanceSpec, properties: str) -> str:
     outer = {
         "ID": go_string(name),
         "LogicalID": logical_id,
-        "Tags": _tags(spec.tags, _NEWLINES[1]),
+        "Tags": tags,
         "Spec": _object(inner, _NEWLINES[1]),
     }
     return _object(outer, _NEWLINES[0])
