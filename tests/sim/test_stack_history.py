@@ -4,6 +4,7 @@ import pytest
 
 from skep.controller.control_plane import Options
 from skep.model.errors import NotFoundError, RefusedError
+from skep.model.images import unaliased
 from skep.model.views import DryRun
 from tests.sim.stack_files import SHOP
 from tests.sim.stack_project import Project, changes, simulated
@@ -122,7 +123,7 @@ def test_the_deploy_of_another_tool_can_be_undone_and_restored(command: str) -> 
         await release_with_docker(p)
         await (p.core.retry(SHOP, "ann") if command == "retry" else p.core.rollback(SHOP, None, "ann"))
         await p.settle()
-        assert p.swarm.services.named("shop_web").image == "web:1"
+        assert unaliased(p.swarm.services.named("shop_web").image) == "web:1"
         await p.core.rollback(SHOP, None, "ann")
         await p.settle()
         assert p.swarm.services.named("shop_web").image == "web:2"

@@ -114,7 +114,7 @@ def test_adoption_keeps_the_digest_and_later_deploys_follow_the_policy(
 
 def test_a_deploy_by_docker_is_left_alone_until_the_next_deploy() -> None:
     async def first(shop: Shop) -> None:
-        await shop.deploy(web(), resolve_image="never")
+        await shop.deploy(web())
         await shop.deploy_with_docker(web(replicas=4))
 
     async def second(shop: Shop) -> None:

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Literal
 
 from skep.model.dataclass import dataclass
+from skep.model.images import unaliased
 from skep.model.nodes import MachineNode
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.spec import Key
@@ -469,7 +470,7 @@ class ServiceImage:
     @property
     def identity(self) -> str:
         """The digest, or the ID of a local image."""
-        return self.image.partition("@")[2] or self.image_id or self.image
+        return self.image.partition("@")[2] or self.image_id or unaliased(self.image)
 
 
 @dataclass(frozen=True, slots=True)

@@ -233,7 +233,8 @@ def needs_newer_api(service: JsonObject) -> bool:
 
 
 def _comparable(service: JsonObject, network_names: Mapping[str, str]) -> JsonObject:
-    """The spec with names instead of IDs, a flat mode, and none of skep's labels."""
+    """The spec with names instead of IDs, a flat mode, the image's own name, and none of skep's labels."""
+    service = _with_value(service, (*_CONTAINER, "Image"), unaliased(image_of(service)))
     return {
         **_with_names(service, network_names),
         "Labels": {name: value for name, value in object_at(service, "Labels").items() if name not in _OWN_LABELS},
@@ -336,5 +337,4 @@ def _field_view(one: Difference) -> FieldView:
     change = "added" if one.old is None else "removed" if one.new is None else "changed"
     if one.name.startswith("Env."):
         return FieldView(one.name, change, secret=True)
-    old, new = _text(one.old), _text(one.new)
-    return FieldView(one.name, change, *((unaliased(old), unaliased(new)) if one.name == "Image" else (old, new)))
+    return FieldView(one.name, change, _text(one.old), _text(one.new))
