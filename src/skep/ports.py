@@ -223,6 +223,9 @@ class Engine(Protocol):
     async def image(self, image: str) -> Image | None:
         """A local image by `name:tag`, `name@sha256:…` or ID; None if the engine does not have it."""
 
+    async def tag_image(self, image: str, name: str) -> None:
+        """Give a local image another name. Raises NotFoundError if the engine does not have the image."""
+
     async def platforms(self, image: str) -> Sequence[str]:
         """The image's platforms (`linux/amd64`) from its registry, or from a local-only image; empty if unknown."""
 
@@ -368,7 +371,11 @@ class HoldsImages(Protocol):
     async def outdated_images(self, instance: str, images: Sequence[str]) -> Sequence[str]:
         """The `images` on this host's engine that are missing or different on the machine."""
 
-    async def load_images(self, instance: str, images: Sequence[str]) -> None: ...
+    async def absent_images(self, images: Sequence[str]) -> Sequence[str]:
+        """The `images` that this host's engine does not have."""
+
+    async def load_images(self, instance: str, images: Sequence[str]) -> None:
+        """Copy images to the machine, and give each its alias (model/images.py)."""
 
 
 @runtime_checkable

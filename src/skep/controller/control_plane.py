@@ -25,11 +25,13 @@ from skep.controller.drain_queue import DrainQueue
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.exec_sessions import ExecSessions
+from skep.controller.group_images import GroupImages
 from skep.controller.group_readiness import GroupReadiness, KeyState
 from skep.controller.history_views import history_view
 from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.stream import MergedLog, SavedLog, WorkloadLogs
 from skep.controller.machine_groups import GroupBackend
+from skep.controller.memory_kills import MemoryKills
 from skep.controller.node_engines import NodeAccess, NodeEngines, Replicas
 from skep.controller.nodes import Nodes
 from skep.controller.overview.monitor import Monitor
@@ -168,7 +170,8 @@ class ControlPlane:
             self._stack_requests,
         )
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
-        self.client_logins, self._recent_images = ClientLogins(), RecentImages(world.clock)
+        self._group_images = GroupImages(self._catalog, self._topology, world.plugins)
+        self.client_logins, self._recent_images = ClientLogins(), RecentImages(world.clock, self._group_images)
         self._owner_probes = OwnerProbes(world.clock, options.controller, self._managed_uids)
         self._reconcilers: dict[Kind, Reconciler] = {}
         self._records: RecordRepository | None = None
@@ -323,6 +326,8 @@ class ControlPlane:
             world.mark_of_login,
             self._owner_probes,
             self._logs.keep_canary,
+            self._group_images,
+            MemoryKills(self.node_engines.of_node),
         )
         containers = ContainerBackend(
             world.static,

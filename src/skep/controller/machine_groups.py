@@ -509,7 +509,7 @@ class GroupActuator:
         self._see((*listed, *strays))
         drifts = await self._drifts(group, listed)
         members = self._members(listed, healths, drifts, strays)
-        return Observed(members, frozenset(silent))
+        return Observed(members, frozenset(silent), images_missing=await _images_missing(group))
 
     def _members(
         self,
@@ -691,3 +691,15 @@ class GroupActuator:
         stopped = member.life is Life.STOPPED and group.place.role is Role.MANAGER and not group.ends
         if stopped and can(group.instance, Startable):
             await group.instance.start(member.id)
+
+
+async def _images_missing(group: Group) -> str:
+    """Describe the `Images` that cannot be copied to the machines, or return ""."""
+    if not group.spec.images or group.place.removed:
+        return ""
+    if not can(group.instance, HoldsImages):
+        return f"Images has no effect: {group.spec.instance.plugin} cannot copy images to its machines"
+    with suppress(UnavailableError):
+        if absent := await group.instance.absent_images(group.spec.images):
+            return f"Images lists {', '.join(absent)}, which this host's engine lacks: pull or build it there"
+    return ""
