@@ -661,6 +661,7 @@ class ControlPlane:
         clock = self._world.clock
         deadline_s = clock.monotonic_s() + wait_s
         while not (found := self._event_log.since(since, key)) and clock.monotonic_s() < deadline_s:
+            since = max(since, self._event_log.newest)  # search each event only once
             await clock.sleep(0.1)
         return found
 
