@@ -15,14 +15,13 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-import structlog
-
 from skep.clock import SystemClock
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import Wakeups
 from skep.docker.engine import DockerEngines
+from skep.logs import configure
 from skep.model.machine import InstanceSpec
 from skep.plugins.file import FileInstances
 from skep.plugins.flavors.vanilla import VanillaFlavor
@@ -201,7 +200,7 @@ def told(what: str, seconds: Sequence[float], limit_s: float) -> bool:
 def main() -> int:
     """Measure all three and say whether they hold."""
     rounds = int(sys.argv[1]) if len(sys.argv) > 1 else ROUNDS
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(50))
+    configure("critical")
     exist, alone, rolls = [], [], []
     for _ in range(rounds):
         exist.append(asyncio.run(existing()))

@@ -15,10 +15,9 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-import structlog
-
 from bench.group import told, until
 from skep.infrakit.remote_plugins import PluginFolder
+from skep.logs import configure
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, InstanceSpec
 from skep.model.spec import Allocation
@@ -140,7 +139,7 @@ async def calling() -> Calls:
 def main() -> int:
     """Measure and say whether it holds."""
     rounds = int(sys.argv[1]) if len(sys.argv) > 1 else ROUNDS
-    structlog.configure(wrapper_class=structlog.make_filtering_bound_logger(50))
+    configure("critical")
     exist, calls = [], []
     for _ in range(rounds):
         exist.append(asyncio.run(existing()))

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import structlog
 from hypothesis import HealthCheck, settings
 from xdist.remote import Producer
 
@@ -24,14 +23,6 @@ settings.register_profile(
     "suite", derandomize="SKEP_EXAMPLES" not in os.environ, deadline=None, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("suite")
-
-# By default, structlog renders each traceback with rich and all local variables, which takes seconds.
-structlog.configure(
-    processors=[
-        structlog.processors.add_log_level,
-        structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlog.dev.plain_traceback),
-    ]
-)
 
 
 def pytest_configure() -> None:

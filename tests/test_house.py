@@ -11,7 +11,7 @@ from tests import house
 ROOT = Path(__file__).parent.parent
 SRC = ROOT / "src"
 STDLIB = frozenset(sys.stdlib_module_names)
-HEAVY = ("aiohttp", "aiodocker", "pydantic", "fastapi", "uvicorn", "ruamel", "apsw", "structlog", "rich", "skep.daemon")
+HEAVY = ("aiohttp", "aiodocker", "pydantic", "fastapi", "uvicorn", "ruamel", "apsw", "rich", "skep.daemon")
 
 
 def _published() -> list[Path]:

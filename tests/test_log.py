@@ -1,28 +1,41 @@
-"""Plugin programs write the same log lines as the servers, without structlog."""
+"""The formats of the log."""
 
+import json
+import logging
 import re
+import warnings
 
 import pytest
-import structlog
 
-from skep.logs import VALUE_MAX, Log, configure
+from skep.logs import VALUE_MAX, configure, log
+
+TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z"
 
 
-def lines(log: Log, capsys: pytest.CaptureFixture[str], error: Exception) -> str:
+@pytest.fixture(autouse=True)
+def restored(monkeypatch):
+    for owner, name in ((log, "lowest"), (log, "write"), (logging, "lastResort"), (warnings, "showwarning")):
+        monkeypatch.setattr(owner, name, getattr(owner, name))
+
+
+def test_console_lines_sort_and_quote_their_fields(capsys):
+    configure("info")
     log.debug("hidden")
     log.info("stopped")
-    log.warning("a file was ignored", path="/a b", count=2, plain="x", empty="", broken="a\nb", quoted="it's")
-    log.error("a call failed", long="x" * 2 * VALUE_MAX, exc_info=error)
-    return re.sub(r"(?m)^\d{4}-[\d\-T:.]+Z ", "TIME ", capsys.readouterr().err)
+    log.warning("a file was ignored", path="/a b", count=2, plain="x", broken="a\nb", escape="\x1b[2J")
+    log.error("a call failed", exc_info=ValueError("broken"))
+    assert re.sub(TIME, "TIME", capsys.readouterr().err).splitlines() == [
+        "TIME [info     ] stopped",
+        r"TIME [warning  ] a file was ignored             broken='a\nb' count=2 escape='\x1b[2J' path='/a b' plain=x",
+        "TIME [error    ] a call failed",
+        "ValueError: broken",
+    ]
 
 
-def test_direct_lines_equal_those_of_structlog(capsys: pytest.CaptureFixture[str]) -> None:
-    before, direct, error = structlog.get_config(), Log(), ValueError("broken")
-    direct.write_directly("info")
-    configure("info", "console")
-    try:
-        expected = lines(Log(), capsys, error)
-    finally:
-        structlog.configure(**before)
-    assert expected.count("TIME ") == 3
-    assert lines(direct, capsys, error) == expected
+def test_json_lines_are_bounded_and_take_any_value(capsys):
+    configure("debug", "json")
+    log.debug("a call failed", long="x" * 2 * VALUE_MAX, odd={1}, exc_info=ValueError("broken"))
+    line = json.loads(capsys.readouterr().err)
+    assert re.fullmatch(TIME, line.pop("timestamp"))
+    assert len(line.pop("long")) == VALUE_MAX + 1
+    assert line == {"event": "a call failed", "level": "debug", "odd": "{1}", "exception": "ValueError: broken"}

@@ -16,8 +16,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal, Never
 
-import structlog
-
 from skep import __version__
 from skep.api.access import LoopbackServer
 from skep.api.control_plane_api import Info
@@ -38,7 +36,7 @@ from skep.docker.routes import Access, check_for_machines, docker_folder, find_e
 from skep.folders import home_or_root, plugins_folder
 from skep.http_client import UrlFetch
 from skep.infrakit.remote_plugins import PluginFolder
-from skep.logs import configure
+from skep.logs import Line, configure, log
 from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.state import Limits
@@ -52,8 +50,6 @@ from skep.ports import Engine, Engines, InstancePlugin
 from skep.settings import Settings
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets, check_alone
-
-log = structlog.get_logger()
 
 DISPLACED_LOOK_S = 1.0
 """How often to check that the state directory still exists. The check is local and cheap."""
@@ -92,14 +88,12 @@ class Daemon(ControlPlane):
         return await self._own.images.ensure(self._settings.node_image)
 
 
-def serve(
-    settings: Settings, wording: Sequence[structlog.typing.Processor] = (), state_dir_with: str = "--state-dir"
-) -> None:
+def serve(settings: Settings, reword: Callable[[Line], Line] = dict, state_dir_with: str = "--state-dir") -> None:
     """Runs until SIGTERM or SIGINT. Raises SkepError, or a group of them, on failure.
 
-    `wording` rewrites log lines. `state_dir_with` names the flag or variable for the state directory in errors.
+    `reword` rewrites log lines. `state_dir_with` names the flag or variable for the state directory in errors.
     """
-    configure(settings.log_level, settings.log_format, wording)
+    configure(settings.log_level, settings.log_format, reword)
     keep_pauses_short()
     _raise_open_files_limit()
     while asyncio.run(_serve(settings, state_dir_with)):

@@ -1,81 +1,92 @@
-"""The log: a constant message plus fields, as console text or JSON.
+"""The log: a constant message plus fields, on standard error as console text or JSON."""
 
-Servers write it with structlog. Plugin programs write the same console text directly, and save structlog's import.
-"""
-
+import json
 import logging
 import sys
 import traceback
 import warnings
-from collections.abc import Sequence
+from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from structlog.typing import EventDict, Processor
 
 VALUE_MAX = 16_000
 """Maximum characters of a logged value, so that no line can fill a disk."""
 
+Line = dict[str, object]
+"""The caller's fields, plus `event`, `level` and `timestamp`, and `exception` if there is a traceback."""
+
 
 class Log:
-    """Passes lines to structlog, unless `write_directly` was called. The field `exc_info` adds a traceback."""
+    """Passes the lines of level `lowest` and above to `write`. The field `exc_info` adds a traceback."""
 
-    _lowest: int | None = None
-
-    def write_directly(self, level: str) -> None:
-        """Writes lines of this level and above to standard error, as console text without colours."""
-        self._lowest = logging.getLevelNamesMapping()[level.upper()]
+    def __init__(self, lowest: int, write: Callable[[Line], None]) -> None:
+        self.lowest, self.write = lowest, write
 
     def debug(self, event: str, /, **fields: object) -> None:
-        self._write(logging.DEBUG, event, fields)
+        self._log(logging.DEBUG, event, fields)
 
     def info(self, event: str, /, **fields: object) -> None:
-        self._write(logging.INFO, event, fields)
+        self._log(logging.INFO, event, fields)
 
     def warning(self, event: str, /, **fields: object) -> None:
-        self._write(logging.WARNING, event, fields)
+        self._log(logging.WARNING, event, fields)
 
     def error(self, event: str, /, **fields: object) -> None:
-        self._write(logging.ERROR, event, fields)
+        self._log(logging.ERROR, event, fields)
 
     def exception(self, event: str, /, **fields: object) -> None:
         """An error with the traceback of the exception that is being handled."""
-        self._write(logging.ERROR, event, {"exc_info": True} | fields)
+        self._log(logging.ERROR, event, {"exc_info": True} | fields)
 
-    def _write(self, level: int, event: str, fields: dict[str, object]) -> None:
-        if self._lowest is None:
-            import structlog  # noqa: PLC0415 - slow to import
-
-            structlog.get_logger().log(level, event, **fields)
-        elif level >= self._lowest:
-            sys.stderr.write(_console_line(logging.getLevelName(level).lower(), event, fields))
-            sys.stderr.flush()
-
-
-log = Log()
-
-
-def _console_line(level: str, event: str, fields: dict[str, object]) -> str:
-    error = fields.pop("exc_info", None)
-    error = sys.exception() if error is True else error
-    trace = "".join(traceback.format_exception(error)) if isinstance(error, BaseException) else ""
-    short = bounded(None, level, {**fields, "event": event, "exception": trace})
-    pairs = " ".join(f"{name}={_shown(short[name])}" for name in sorted(fields))
-    line = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ} [{level:9}] {short['event']:30} {pairs}"
-    return f"{line.rstrip(' ')}\n{short['exception']}"
+    def _log(self, level: int, event: str, fields: Line) -> None:
+        if level < self.lowest:
+            return
+        error = fields.pop("exc_info", None)
+        error = sys.exception() if error is True else error
+        now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
+        line = fields | {"event": event, "level": logging.getLevelName(level).lower(), "timestamp": now}
+        if isinstance(error, BaseException):
+            line["exception"] = "".join(traceback.format_exception(error)).rstrip("\n")
+        self.write({name: _shortened(value) for name, value in line.items()})
 
 
-def _shown(value: object) -> str:
-    return value if isinstance(value, str) and set(value).isdisjoint(" \t\r\n=\"'") else repr(value)
+def _shortened(value: object) -> object:
+    if isinstance(value, str) and len(value) > VALUE_MAX:
+        return f"{value[: VALUE_MAX // 2]}…{value[-VALUE_MAX // 2 :]}"
+    return value
 
 
-def bounded(logger: object, method: str, event: "EventDict") -> "EventDict":
-    """A processor that shortens long texts."""
-    for name, value in event.items():
-        if isinstance(value, str) and len(value) > VALUE_MAX:
-            event[name] = f"{value[: VALUE_MAX // 2]}…{value[-VALUE_MAX // 2 :]}"
-    return event
+# --- Formats
+
+_COLOURS = {"debug": "\x1b[2m", "info": "\x1b[32m", "warning": "\x1b[33m", "error": "\x1b[31m"}
+
+
+def _write_console(line: Line) -> None:
+    fields = dict(line)
+    now, level, event = (str(fields.pop(name)) for name in ("timestamp", "level", "event"))
+    trace = f"\n{fields.pop('exception')}" if "exception" in fields else ""
+    shown = f"{_COLOURS[level]}{level:9}\x1b[0m" if sys.stderr.isatty() else f"{level:9}"
+    pairs = " ".join(f"{name}={_quoted(fields[name])}" for name in sorted(fields))
+    _write_text(f"{now} [{shown}] {event:30} {pairs}".rstrip(" ") + trace)
+
+
+def _quoted(value: object) -> str:
+    is_plain = isinstance(value, str) and value.isprintable() and set(value).isdisjoint(" =\"'")
+    return str(value) if is_plain else repr(value)
+
+
+def _write_json(line: Line) -> None:
+    _write_text(json.dumps(line, default=repr))
+
+
+def _write_text(text: str) -> None:
+    sys.stderr.write(f"{text}\n")  # one write, so that the lines of threads do not mix
+    sys.stderr.flush()
+
+
+log = Log(logging.INFO, _write_console)
+
+
+# --- Set-up
 
 
 class _LibraryLines(logging.Handler):
@@ -85,38 +96,16 @@ class _LibraryLines(logging.Handler):
         write = log.error if record.levelno > logging.WARNING else log.warning
         if record.name.startswith("uvicorn") and record.levelno == logging.WARNING:
             write = log.debug  # a malformed request: its client gets the error, and must not be able to fill the log
-        error = {"exc_info": record.exc_info[1]} if record.exc_info else {}
-        write(record.getMessage(), logger=record.name, **error)
+        write(record.getMessage(), logger=record.name, exc_info=record.exc_info and record.exc_info[1])
 
 
 def _log_warning(message: Warning | str, category: type[Warning], *place: object, **rest: object) -> None:
     log.warning(str(message), logger=category.__name__)
 
 
-def configure(level: str, format: str, wording: "Sequence[Processor]" = ()) -> None:
-    """`level` as in logging (info, debug, …); `format` is console or json. Lines go to standard error.
-
-    `wording` may change the words of a line before it is written.
-    """
-    import structlog  # noqa: PLC0415 - slow to import
-
-    number = logging.getLevelNamesMapping()[level.upper()]
-    renderer: Processor = (
-        structlog.processors.JSONRenderer()
-        if format == "json"
-        else structlog.dev.ConsoleRenderer(colors=sys.stderr.isatty())
-    )
-    structlog.configure(
-        processors=[
-            *wording,
-            structlog.processors.add_log_level,
-            structlog.processors.TimeStamper(fmt="iso", utc=True),
-            structlog.processors.format_exc_info,
-            bounded,
-            renderer,
-        ],
-        wrapper_class=structlog.make_filtering_bound_logger(number),
-        logger_factory=structlog.PrintLoggerFactory(sys.stderr),
-    )
+def configure(level: str, format: str = "console", reword: Callable[[Line], Line] = dict) -> None:
+    """`level` as in logging (info, debug, …); `format` is console or json. `reword` may change each line."""
+    write = _write_json if format == "json" else _write_console
+    log.lowest, log.write = logging.getLevelNamesMapping()[level.upper()], lambda line: write(reword(line))
     logging.lastResort = _LibraryLines(logging.WARNING)
     warnings.showwarning = _log_warning

@@ -10,30 +10,18 @@ from importlib import import_module
 
 @contextmanager
 def quick_imports() -> Iterator[None]:
-    """Imports structlog, aiohttp and FastAPI without their unused parts, and collects no garbage during the block.
+    """Imports aiohttp and FastAPI without their unused parts, and collects no garbage during the block.
 
     Imported objects live as long as the process, so later collections skip them too.
     """
     gc.disable()
     try:
-        _import_structlog()
         import_aiohttp()
         _import_fastapi()
         yield
     finally:
         gc.freeze()
         gc.enable()
-
-
-def _import_structlog() -> None:
-    """structlog imports rich and pygments if it can, for a style of tracebacks that the log does not use."""
-    if "rich" in sys.modules:
-        return
-    sys.modules["rich"] = None  # type: ignore[assignment]
-    try:
-        import_module("structlog")
-    finally:
-        del sys.modules["rich"]
 
 
 def import_aiohttp() -> None:

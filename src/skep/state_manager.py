@@ -5,15 +5,14 @@ come from the environment and STATE/skep.toml, as for `skep serve`.
 """
 
 import os
-from collections.abc import Callable, Mapping, MutableMapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
 import click
-import structlog
 
 from skep import __version__
-from skep.logs import configure
+from skep.logs import Line, configure, log
 from skep.model.engine import TlsFiles
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.spec import Kind
@@ -29,8 +28,8 @@ STARTING = "Starting Swarm cluster state manager..."
 _CHANGES = ("created", "configured")
 
 
-def reference_words(logger: object, method: str, line: MutableMapping[str, Any]) -> MutableMapping[str, Any]:
-    """A structlog processor that uses the original program's wording for the lines it had."""
+def reference_words(line: Line) -> Line:
+    """Use the original program's wording for the lines it had."""
     kind, _, name = str(line.get("key", "")).partition("/")
     if kind == Kind.WORKLOAD and (words := _words(line, name)):
         line["event"] = words
@@ -38,7 +37,7 @@ def reference_words(logger: object, method: str, line: MutableMapping[str, Any])
     return line
 
 
-def _words(line: MutableMapping[str, Any], name: str) -> str:
+def _words(line: Line, name: str) -> str:
     """The original wording; empty if there is none."""
     match line["event"]:
         case "spec accepted":
@@ -52,7 +51,6 @@ def _words(line: MutableMapping[str, Any], name: str) -> str:
 
 # --- Command line
 
-log = structlog.get_logger()
 
 CLUSTER = "swarm"
 """The cluster name for --swarm-manager."""
@@ -154,12 +152,12 @@ def main(addr: str, swarm_manager: str, tlscacert: str, tlscert: str, tlskey: st
     files = TlsFiles(tlscacert, tlscert, tlskey, verify=not insecure_skip_verify)
     try:
         settings = settings_of(Flags(addr, swarm_manager, files), os.environ)
-        configure(settings.log_level, settings.log_format, (reference_words,))
+        configure(settings.log_level, settings.log_format, reference_words)
         log.info(STARTING, version=__version__)
         with quick_imports():
             from skep.daemon import serve  # noqa: PLC0415 - slow to import
 
-        serve(settings, (reference_words,), "SKEP_STATE_DIR")
+        serve(settings, reference_words, "SKEP_STATE_DIR")
     except* SkepError as group:
         for text in _texts(group):
             click.echo(f"swarm-cluster-state-manager: {text}", err=True)

@@ -3,12 +3,12 @@
 from pathlib import Path
 
 import pytest
-import structlog
 
 from skep.api.access import foreign_page
 from tests.api.front_double import FrontDouble
 from tests.api.tls_certificates import Subject
 from tests.api.tls_running import tls_running
+from tests.log_lines import capture_logs
 
 HOST = (b"host", b"swarm.example:2476")
 
@@ -34,7 +34,7 @@ def test_other_sites_are_refused(who: str, headers: list[tuple[bytes, bytes]], r
 
 
 def test_what_another_site_asks_over_tls_is_not_done_and_logged_once(front: FrontDouble, tmp_path: Path) -> None:
-    with tls_running(front, tmp_path) as server, structlog.testing.capture_logs() as told:
+    with tls_running(front, tmp_path) as server, capture_logs() as told:
         ann = server.authority.issue(Subject("ann"))
         for path in ("/v1/workloads/web/retry", "/v1/workloads/web/free", "/submit"):
             answer = server.ask(ann, "POST", path, None, Sec_Fetch_Site="cross-site")

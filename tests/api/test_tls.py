@@ -14,7 +14,6 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
-import structlog
 
 from skep.api.access import Role, TlsPeer, tls_peer
 from skep.api.tls import HANDSHAKES_MAX, HOSTS_MAX, Certificates, Refusals, ServerFiles, handshake_fault, server_context
@@ -24,6 +23,7 @@ from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import DEADLINE_S
 from tests.api.tls_certificates import CLIENT, DAY, EXPIRED, SERVER, Pair, Subject, TestAuthority
 from tests.api.tls_running import TlsRunning, tls_running
+from tests.log_lines import capture_logs
 
 SCALE = ("POST", "/v1/workloads/web/scale", b'{"count": 1}')
 
@@ -42,7 +42,7 @@ def server(front: FrontDouble, tmp_path: Path) -> Iterator[TlsRunning]:
 @pytest.fixture
 def told() -> Iterator[list[dict[str, object]]]:
     """What is logged while the test runs, by any thread."""
-    with structlog.testing.capture_logs() as lines:
+    with capture_logs() as lines:
         yield lines
 
 

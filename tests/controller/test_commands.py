@@ -4,13 +4,13 @@ import asyncio
 from collections.abc import Awaitable
 
 import pytest
-from structlog.testing import capture_logs
 
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RefusedError
 from skep.model.spec import Key
 from skep.model.views import ApplyOptions
 from tests.controller.desk import Desk, file
 from tests.controller.values import WEB, WORKERS
+from tests.log_lines import capture_logs
 from tests.sim.controller import group, managers, workers, workload
 from tests.sim.loop import run
 

@@ -5,11 +5,11 @@ import json
 from collections.abc import Awaitable, Callable
 
 import pytest
-from structlog.testing import capture_logs
 
 from skep.controller.control_plane import ControlPlane
 from skep.specs.parse import SourceFile
 from skep.store.memory import MemoryStore
+from tests.log_lines import capture_logs
 from tests.sim.container_run import farm
 from tests.sim.loop import run
 

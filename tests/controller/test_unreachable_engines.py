@@ -1,9 +1,8 @@
 """Why an engine of the settings does not answer, as the log has it."""
 
-from structlog.testing import capture_logs
-
 from skep.model.errors import UnavailableError
 from tests.controller.engine_place import FIVE, GONE, Place, in_place
+from tests.log_lines import capture_logs
 
 
 def test_the_log_has_each_reason_of_a_silence_once() -> None:

@@ -8,7 +8,6 @@ from itertools import pairwise
 from random import Random
 
 import pytest
-from structlog.testing import capture_logs
 
 from skep.controller.reconciler import ReconcileResult
 from skep.controller.repository import Author, SpecCatalog
@@ -20,6 +19,7 @@ from skep.model.views import KeyView
 from skep.store.documents import SpecDocument
 from skep.store.memory import MemoryStore
 from tests.controller.values import WEB, WORKERS
+from tests.log_lines import capture_logs
 from tests.sim.loop import SimClock, run
 
 RESYNC_S = 30.0

@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-import structlog
 
 from skep.api.unix_sockets import listen_unix
 from skep.infrakit.rpc_server import flavor_methods, instance_methods, rpc_app
@@ -21,6 +20,7 @@ from skep.model.errors import RefusedError
 from skep.plugins.flavors.vanilla import VanillaFlavor
 from tests.infrakit.plugin_doubles import InstancesDouble
 from tests.infrakit.plugin_running import DEADLINE_S, NAME, plugin_running
+from tests.log_lines import capture_logs
 
 TOKEN = "SWMTKN-1-secret"
 
@@ -131,7 +131,7 @@ def test_g21_no_body_comes_near_the_log(tmp_path: Path, caplog: pytest.LogCaptur
     params = {"Spec": {"Init": TOKEN, "Tags": {"t": TOKEN}}}
     with (
         caplog.at_level(logging.DEBUG),
-        structlog.testing.capture_logs() as lines,
+        capture_logs() as lines,
         plugin_running(rpc_app(instance_methods(plugin)), tmp_path) as server,
     ):
         assert TOKEN in server.call("Instance.Provision", params).body.decode()

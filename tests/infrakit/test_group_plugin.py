@@ -3,13 +3,13 @@
 import asyncio
 
 import pytest
-from structlog.testing import capture_logs
 
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.model.machine import CommittedGroup
 from tests.conditions import until
 from tests.fakes.foreign import tagged
 from tests.infrakit.site import Site, group, simulated
+from tests.log_lines import capture_logs
 
 
 def test_nobody_answers_for_groups_that_are_not_there() -> None:
@@ -139,7 +139,7 @@ def test_a_flavor_that_is_not_ready_is_asked_once_for_all() -> None:
         assert await site.commit(100) == "Managing 100 instances"
         with capture_logs() as said:
             await site.clock.sleep(60.0)
-        assert [line["reason"] for line in said if line["log_level"] == "warning"] == ["no swarm yet"]
+        assert [line["reason"] for line in said if line["level"] == "warning"] == ["no swarm yet"]
         assert site.flavor.prepared <= 100 + 60
         described = await site.describe()
         assert (described.converged, described.error) == (False, "no swarm yet")

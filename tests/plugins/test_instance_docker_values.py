@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from structlog.testing import capture_logs
 
 from skep.model.engine import Network
 from skep.model.errors import BugError, InvalidError, RejectedError
@@ -28,6 +27,7 @@ from skep.plugins.docker.networks import (
     overlap,
     read_routes,
 )
+from tests.log_lines import capture_logs
 from tests.plugins.full_disk import file_size_max
 
 GOLDEN = Path(__file__).parent.parent / "data" / "docker"
@@ -259,7 +259,7 @@ def test_broken_tags_are_none_and_told_once(tmp_path: Path, broken: bytes) -> No
     file.write_bytes(broken)
     with capture_logs() as said:
         assert (folder.tags(), folder.tags()) == ({}, {})
-    assert [(line["log_level"], line["file"]) for line in said] == [("warning", str(file))]
+    assert [(line["level"], line["file"]) for line in said] == [("warning", str(file))]
     folder.write_tags({"a": "1"})
     assert folder.tags() == {"a": "1"}
 

@@ -10,13 +10,13 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from structlog.testing import capture_logs
 
 from skep.model.errors import InvalidError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceSpec
 from skep.plugins.file import FILE_BYTES_MAX, FileInstances, decoded, encoded
 from tests.conditions import until
+from tests.log_lines import capture_logs
 from tests.plugins.full_disk import file_size_max
 
 GOLDEN = """{

@@ -11,7 +11,6 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from structlog.testing import capture_logs
 
 from skep.clock import SystemClock
 from skep.model.errors import InvalidError, RefusedError, RejectedError, UnavailableError
@@ -19,6 +18,7 @@ from skep.model.json import NULL, RawJson
 from skep.model.state import Life
 from skep.plugins.terraform.instances import TerraformInstances
 from tests.conditions import until
+from tests.log_lines import capture_logs
 from tests.plugins.terraform_programs import INIT, PROGRAMS, SECRET, Bench, bench, only, provisioner, spec
 
 FAULTY = RawJson(b'{"type":"terraform_data","value":{"inpt":{}}}')
@@ -201,7 +201,7 @@ async def test_a_failure_that_nobody_planned_for_does_not_end_the_finishing(fake
         await until(lambda: life(fake.plugin()), Life.RUNNING)
     assert not finishing.done()
     finishing.cancel()
-    assert [line["log_level"] for line in said] == ["error"]
+    assert [line["level"] for line in said] == ["error"]
 
 
 async def life(plugin: TerraformInstances) -> Life:

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
-from structlog.testing import capture_logs
 
 from skep.model.errors import InvalidError, RejectedError
 from skep.model.state import Life
@@ -15,6 +14,7 @@ from skep.plugins.vagrant.layout import LEFTOVER_S, Folders, Template, removal_v
 from skep.plugins.vagrant.process import NOTES, Vagrant
 from tests.conditions import until
 from tests.fakes.vagrant import FakeVagrant
+from tests.log_lines import capture_logs
 from tests.plugins.vagrant_machines import HandClock, Restart, coming_up, lives, names, spec
 
 # --- the layout ---------------------------------------------------------------------------------------------------

@@ -4,7 +4,6 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from structlog.testing import capture_logs
 
 from skep.model.errors import RejectedError, UnavailableError
 from skep.model.state import Life
@@ -13,6 +12,7 @@ from skep.plugins.vagrant.layout import FAILED_MAX
 from skep.plugins.vagrant.process import TAIL_BYTES, Vagrant
 from tests.conditions import until
 from tests.fakes.vagrant import FakeVagrant
+from tests.log_lines import capture_logs
 from tests.plugins.full_disk import file_size_max
 from tests.plugins.vagrant_machines import HandClock, Restart, coming_up, cut_off, lives, names, spec
 

@@ -2,11 +2,10 @@
 
 from collections.abc import Awaitable, Callable
 
-import structlog
-
 from skep.model.state import Condition, ConditionType
 from tests.fakes.host import FakeContainer
 from tests.fakes.kernel import Faults
+from tests.log_lines import capture_logs
 from tests.sim.container_hosts import AloneHost
 from tests.sim.container_run import farm
 from tests.sim.container_watch import ContainerWatch, wrong_in_containers
@@ -91,9 +90,9 @@ def farmed(
             await body(new)
         return new
 
-    with structlog.testing.capture_logs() as logs:
+    with capture_logs() as logs:
         done = run(main, max_virtual_s)
     assert not done.world.violations, f"{done.world.violations[0]}\n{done.tail()}"
-    bugs = [line for line in logs if line["log_level"] in ("error", "critical")]
+    bugs = [line for line in logs if line["level"] == "error"]
     assert not bugs, bugs[0]
     return done

@@ -5,13 +5,12 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, MutableMap
 from random import Random
 from typing import Any, TypeVar
 
-import structlog
-
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.planner.members import LASTING_MAX_S
 from skep.specs.parse import SourceFile
 from skep.store.documents import RECORD_BYTES_MAX
+from tests.log_lines import capture_logs
 from tests.sim.controller import Life, Simulation, texts
 from tests.sim.loop import run
 from tests.sim.outside_changes import is_coincidence
@@ -33,7 +32,7 @@ HISTORY_TAIL = 80
 
 def run_kept(keeper: "Keeper", main: Callable[[], Awaitable[None]], name: str) -> None:
     """Run it in virtual time; AssertionError with what is wrong, `name` and the end of the history."""
-    with structlog.testing.capture_logs() as logs:
+    with capture_logs() as logs:
         try:
             run(main, max_virtual_s=7200.0)
         except AssertionError as error:
@@ -46,7 +45,7 @@ def run_kept(keeper: "Keeper", main: Callable[[], Awaitable[None]], name: str) -
 
 
 def _is_bug(line: MutableMapping[str, Any]) -> bool:
-    return line["log_level"] in ("error", "critical")
+    return line["level"] == "error"
 
 
 class Keeper:

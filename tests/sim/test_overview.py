@@ -6,7 +6,6 @@ from typing import Any
 from unittest.mock import Mock, patch
 
 import pytest
-import structlog
 
 from skep.cli.top import state as top
 from skep.controller.control_plane import ControlPlane
@@ -21,6 +20,7 @@ from skep.model.spec import Key, Kind
 from skep.planner.problems import Causes
 from tests.cli.top.overviews import as_json
 from tests.fakes.engine import FakeEngine
+from tests.log_lines import capture_logs
 from tests.sim.container_run import ContainerScenario, farm
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.controller_run import Scenario
@@ -52,9 +52,9 @@ def simulated(body: Body, kind: str = "formed", seed: int = 1) -> None:
                 await sim.clock.sleep(3)
             await body(sim, core)
 
-    with structlog.testing.capture_logs() as logs:
+    with capture_logs() as logs:
         run(main)
-    assert not [line for line in logs if line["log_level"] == "error"]
+    assert not [line for line in logs if line["level"] == "error"]
 
 
 async def until(sim: Simulation, *wanted: str, within_s: float = 60) -> Overview:
@@ -101,10 +101,10 @@ def test_without_watchers_only_real_problems_become_events() -> None:
 @pytest.mark.parametrize("kind", ["formed", "engines"])
 def test_an_unplaceable_workload_is_a_warning_in_the_log(kind: str) -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
-        with structlog.testing.capture_logs() as logs:
+        with capture_logs() as logs:
             await sim.apply(workload(count=1) | {"Name": "odd", "Constraints": ["engine.labels.disk==tape"]})
             await sim.clock.sleep(120)
-        (line,) = [line for line in logs if line["log_level"] == "warning" and line["key"] == "workload/odd"]
+        (line,) = [line for line in logs if line["level"] == "warning" and line["key"] == "workload/odd"]
         assert re.search("no node fits|no engine .* fulfils", str(line))
 
     simulated(body, kind)
@@ -112,11 +112,11 @@ def test_an_unplaceable_workload_is_a_warning_in_the_log(kind: str) -> None:
 
 def test_a_total_outage_is_a_warning_in_the_log() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
-        with structlog.testing.capture_logs() as logs:
+        with capture_logs() as logs:
             for machine in sim.world.group("workers"):
                 sim.world.vanish(machine)
             await sim.clock.sleep(120)
-        levels = {line["reason"]: line["log_level"] for line in logs if line["event"] == "news"}
+        levels = {line["reason"]: line["level"] for line in logs if line["event"] == "news"}
         assert (levels["Unavailable"], levels["Available"]) == ("warning", "info")
 
     simulated(body)
@@ -297,9 +297,9 @@ def test_under_faults_changes_add_up_and_unready_objects_are_covered(seed: int) 
 def test_the_fault_scenarios_pass_with_the_overview(kind: type[Scenario | ContainerScenario], seed: int) -> None:
     scenario = kind(seed)
     scenario.sim.overview = True
-    with structlog.testing.capture_logs() as logs:
+    with capture_logs() as logs:
         run_kept(scenario, scenario.main, f"seed {seed}\n")
-    assert not [line for line in logs if line["log_level"] == "error"]
+    assert not [line for line in logs if line["level"] == "error"]
 
 
 @pytest.mark.parametrize("error", [KeyError("bug"), RefusedError("unreadable")])

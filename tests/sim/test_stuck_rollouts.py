@@ -8,12 +8,12 @@ from collections import Counter
 from random import Random
 
 import pytest
-import structlog
 
 from skep.model.errors import RejectedError
 from skep.model.spec import Key
 from skep.model.state import ConditionType
 from tests.fakes.host import FakeContainer
+from tests.log_lines import capture_logs
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.container_hosts import AloneHost, Behaviour
 from tests.sim.container_run import farm
@@ -302,11 +302,11 @@ def harmed(seed: int) -> None:
             await roll.apply("web:2")
             await roll.farm.right(600)
 
-    with structlog.testing.capture_logs() as logs:
+    with capture_logs() as logs:
         run(main, HOUR_S)
     farm = roll.farm
     assert not farm.world.violations, f"seed {seed}: {farm.world.violations[0]}\n{farm.tail()}"
-    assert not [line for line in logs if line["log_level"] in ("error", "critical")], f"seed {seed}"
+    assert not [line for line in logs if line["level"] == "error"], f"seed {seed}"
 
 
 @pytest.mark.parametrize("first", [int(_ONE)] if _ONE else batches(SEEDS, BATCH, quick=6))

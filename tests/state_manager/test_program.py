@@ -325,7 +325,7 @@ def test_a_password_in_the_managers_url_is_not_shown() -> None:
     ],
 )
 def test_the_log_speaks_the_documents_words(line: dict[str, object], words: str) -> None:
-    assert reference_words(None, "info", dict(line))["event"] == words
+    assert reference_words(dict(line))["event"] == words
 
 
 def test_the_web_page_gets_its_own_port_only_on_request(tmp_path: Path) -> None:

@@ -12,15 +12,13 @@ from enum import StrEnum
 from functools import cache
 from typing import Any
 
-import structlog
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.errors import Problem, problem_response
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
+from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.specs.endpoints import loopback_address
-
-log = structlog.get_logger()
 
 ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"
 """Headers that browsers add; a page can neither leave them out nor change them."""

@@ -4,7 +4,6 @@ import secrets
 from collections.abc import Mapping
 from typing import Any, cast
 
-import structlog
 from fastapi import FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse, Response
@@ -15,6 +14,7 @@ from starlette.routing import compile_path
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.schemas import answer
+from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
@@ -29,8 +29,6 @@ from skep.model.errors import (
     UnavailableError,
 )
 from skep.specs.validation import error_message
-
-log = structlog.get_logger()
 
 # Any other error is a bug in skep and returns 500.
 STATUSES: dict[type[SkepError], int] = {

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Any
 from weakref import WeakSet
 
-import structlog
 from starlette.types import ASGIApp
 
 from skep.api.access import Role, RoleGuard, foreign_page, opens_page, tls_peer
@@ -22,11 +21,10 @@ from skep.api.errors import Problem
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.web_files import WebFiles
 from skep.files import Stamps, stamps, unreadable
+from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import listen_address
-
-log = structlog.get_logger()
 
 # --- Failed handshakes
 

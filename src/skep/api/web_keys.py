@@ -12,13 +12,11 @@ from pathlib import Path
 from typing import Annotated, NamedTuple
 
 import msgspec
-import structlog
 
 from skep.api.access import Role
 from skep.files import write_atomically
+from skep.logs import log
 from skep.model.errors import UnavailableError
-
-log = structlog.get_logger()
 
 KEY_FILE = "web-key.json"
 SECRET_BYTES = 32

@@ -10,7 +10,6 @@ from functools import partial
 from pathlib import Path
 from weakref import WeakSet
 
-import structlog
 from starlette.datastructures import Headers
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
@@ -21,10 +20,9 @@ from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_o
 from skep.api.unix_sockets import user
 from skep.api.web_files import WebFiles, is_file_request
 from skep.api.web_keys import Grant, WebKeys
+from skep.logs import log
 from skep.model.errors import RefusedError, UnavailableError
 from skep.specs.endpoints import loopback_address
-
-log = structlog.get_logger()
 
 FLAG = "--web-listen"
 

@@ -2,7 +2,6 @@
 
 import os
 import re
-import tomllib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, Generic, NamedTuple, TypeVar
@@ -383,11 +382,14 @@ def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
 def _from_file(config: Path, *, named: bool) -> tuple[dict[str, Given], list[Fault]]:
     try:
         text = decode(config.read_bytes())
-        document = tomllib.loads(text)
     except FileNotFoundError:
         return {}, [Fault("there is no such file", file=str(config))] if named else []
     except (OSError, UnicodeDecodeError) as error:
         return {}, [Fault(f"can't be read: {error}", file=str(config))]
+    import tomllib  # noqa: PLC0415 - slow to import, and most servers have no file
+
+    try:
+        document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         return {}, [Fault(f"is not TOML: {error}{space_hint(text)}", file=str(config))]
     allowed = ({row.name for row in _SINGLE} | {"clusters"}) - _NOT_IN_FILE

@@ -15,7 +15,7 @@ from tests.infrakit.programs.test_program import SCRIPTS
 
 HEAVY = {
     *("aiodocker", "aiohttp", "cryptography", "fastapi", "jinja2", "libcloud", "prometheus_client", "pydantic"),
-    *("rich", "ruamel", "starlette", "structlog", "uvicorn", "websockets"),
+    *("rich", "ruamel", "starlette", "uvicorn", "websockets"),
 }
 
 

@@ -16,7 +16,7 @@ from skep import __version__
 from skep.durations import parse_duration
 from skep.folders import home_folder, plugins_folder
 from skep.infrakit.plugin_server import Application, answer_on, plugin_socket
-from skep.logs import log
+from skep.logs import configure, log
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, SkepError
 
@@ -124,7 +124,7 @@ def run(name: str, level: int, serve: Serve) -> None:
 
     The socket is claimed first, so that a second program with the same name changes nothing.
     """
-    log.write_directly(LEVELS[level])
+    configure(LEVELS[level])
     gc.freeze()  # imported objects live as long as the process
     gc.enable()
     try:
