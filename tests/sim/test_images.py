@@ -4,8 +4,10 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
+from skep.model.engine import Image
 from skep.model.images import alias
 from skep.model.state import ConditionType
+from tests.fakes.host import Host
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -71,6 +73,59 @@ def test_an_image_that_some_nodes_must_pull_keeps_its_name() -> None:
         await sim.apply(managers(1), listing(workers(0)), workload("web", 1, "web:1"))
         await sim.converged(120)
         assert list(tasks(sim).values()) == ["web:1"]
+
+    scenario(body)
+
+
+def join_by_hand(sim: Simulation) -> None:
+    [swarm] = sim.world.swarms()
+    host = Host("by-hand", "10.7.0.1", sim.world.kernel, running=True)
+    swarm.admit(host, swarm.tokens().worker, "10.7.0.1")
+
+
+def prune_host(sim: Simulation) -> None:
+    del sim.world.host_images["web:1"]
+
+
+@pytest.mark.parametrize("change", [join_by_hand, prune_host])
+def test_no_alias_is_used_if_a_node_gets_no_copy(change: Callable[[Simulation], None]) -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1))
+        await sim.converged(120)
+        change(sim)
+        await sim.clock.sleep(10)
+        await sim.apply(workload("web", 1, "web:1"))
+        await sim.clock.sleep(60)
+        assert set(tasks(sim).values()) == {"web:1"}
+
+    scenario(body)
+
+
+def test_replicas_that_run_a_digest_survive_the_return_from_a_failed_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def body(sim: Simulation) -> None:
+        sim.world.registry["web:1"] = "sha256:1"
+        await sim.apply(managers(1), listing(workers(0)), workload("web", 3, "web:1"))
+        await sim.converged(120)
+        await sim.apply(workers(0), workload("web", 3, "typo:1"))
+        await sim.clock.sleep(60)
+        await sim.apply(workload("web", 3, "web:1"))
+        await sim.converged(120)
+        assert set(tasks(sim).values()) == {"web:1@sha256:1", "typo:1"}
+
+    monkeypatch.setattr("tests.fakes.engine_local.Image", lambda id, digests: Image(id))  # a copy has no digest
+    scenario(body)
+
+
+def test_a_node_without_the_copy_points_to_resolve() -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), workload("web", 1, "web:1"))
+        await sim.converged(120)
+        await sim.apply(listing(managers(1)), listing(workers(1)))
+        await sim.converged(120)
+        await sim.apply(workload("web", 4, "web:1"))
+        await sim.clock.sleep(40)
+        [told] = await messages(sim, ConditionType.IMAGE_PULL_FAILED)
+        assert told.endswith("to use a registry, apply with --resolve")
 
     scenario(body)
 

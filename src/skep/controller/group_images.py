@@ -5,10 +5,13 @@ from contextlib import suppress
 from skep.controller.clusters import Topology
 from skep.controller.repository import SpecCatalog
 from skep.model.errors import SkepError
-from skep.model.images import alias, same_image
+from skep.model.images import alias, is_of_tag, same_image
 from skep.model.spec import GroupSpec, Kind, WorkloadSpec
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import spec_of
+
+GROUP_LABEL = "skep.group"
+"""The engine label in which the Swarm flavor names a node's group."""
 
 
 def lists(group: GroupSpec, image: str) -> bool:
@@ -25,17 +28,28 @@ class GroupImages:
     async def alias_on(self, cluster: str, spec: WorkloadSpec, manager: Engine) -> str:
         """The image's alias, if every node gets the image from this host and it is not known to be in a registry.
 
-        If replicas still run the tag itself, as after a failed release, it stays, so that they are not replaced.
+        If replicas still run the tag itself, as after a failed release, it stays, so that they are not replaced. If
+        they run a digest of it, the registry decides.
         """
-        groups, image = await self._groups(cluster), spec.image
-        if not alias(image) or not groups or not all(lists(group, image) and self._copier(group) for group in groups):
+        image = spec.image
+        if not alias(image) or not await self.reaches_all(cluster, image, manager):
             return ""
         held = await manager.image(image)
         if held is None or held.digests or await manager.image(alias(image)) is None:
             return ""
         services = [one.id for one in await manager.services({"name": [spec.name]}) if one.name == spec.name]
         tasks = await manager.tasks({"service": services}) if services else ()
-        return next((task.image for task in tasks if task.runs and same_image(task.image, image)), alias(image))
+        running = next((task.image for task in tasks if task.runs and is_of_tag(task.image, image)), alias(image))
+        return "" if "@" in running else running
+
+    async def reaches_all(self, cluster: str, image: str, manager: Engine) -> bool:
+        """Whether this host has the image, and each node that has reported belongs to a group that copies it."""
+        groups = await self._groups(cluster)
+        copiers = [copier for group in groups if lists(group, image) and (copier := self._copier(group))]
+        if not groups or len(copiers) < len(groups) or await copiers[0].absent_images([image]):
+            return False
+        ids = {group.id for group in groups}
+        return all(node.engine_labels.get(GROUP_LABEL) in ids for node in await manager.nodes() if node.hostname)
 
     async def pull_advice(self, cluster: str, image: str) -> str:
         """Advice for a failed pull, if this host has the image and some groups could copy it."""

@@ -32,9 +32,10 @@ from skep.model.errors import (
     NotReadyError,
     RecreateRequiredError,
     RejectedError,
+    SkepError,
     UnavailableError,
 )
-from skep.model.images import is_of_tag, same_image
+from skep.model.images import ALIAS_PREFIX, is_of_tag, same_image
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
@@ -445,8 +446,14 @@ class ServiceActuator:
         workload = self._workload
         if member.trouble is not NoteKind.IMAGE_PULL_FAILED or workload.group_images is None:
             return member
-        advice = await workload.group_images.pull_advice(workload.cluster, workload.spec.image)
-        return replace(member, detail=f"{member.detail}; {advice}") if advice else member
+        images, cluster, image = workload.group_images, workload.cluster, workload.spec.image
+        advice = [await images.pull_advice(cluster, image)]
+        if any(service_spec.image_of(spec).startswith(ALIAS_PREFIX) for spec in workload.rendered.values()):
+            with contextlib.suppress(SkepError):
+                if workload.engine and not await images.reaches_all(cluster, image, workload.engine):
+                    how = "deploy the stack again" if workload.spec.stack else "apply with --resolve"
+                    advice.append(f"some nodes get no copy from this host: to use a registry, {how}")
+        return replace(member, detail="; ".join(filter(None, [member.detail, *advice])))
 
     async def _observe_on_any_manager(self, desired: Desired) -> Observed:
         workload = self._workload
