@@ -1,5 +1,6 @@
 """Each plugin directory has its own state, and state of earlier releases is kept."""
 
+import errno
 import tempfile
 from pathlib import Path
 
@@ -39,6 +40,14 @@ def test_state_that_a_running_program_holds_is_not_moved(tmp_path: Path, usual: 
     lock = StateLock(usual)
     assert not state_folder(usual, tmp_path / "second").exists()
     lock.release()
+
+
+def test_state_that_cannot_move_is_used_in_place(tmp_path: Path, usual: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def rename(old: Path, new: Path) -> None:
+        raise OSError(errno.EBUSY, "a mount point, such as a container's volume")
+
+    monkeypatch.setattr(Path, "rename", rename)
+    assert state_folder(usual, tmp_path / "first") == usual
 
 
 def test_two_sets_of_plugins_run_in_one_home() -> None:

@@ -7,7 +7,6 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from skep.logs import log
-from skep.model.errors import UnavailableError
 
 DEFAULT_SET = ".default-plugins"
 """Marks state as that of the default plugin directory. Earlier releases kept the state of every set in that place."""
@@ -16,7 +15,8 @@ DEFAULT_SET = ".default-plugins"
 def state_folder(usual: Path, plugins: Path) -> Path:
     """`usual`, which is `~/.infrakit/skep/NAME`, or a sibling of it if `plugins` is not the default plugin directory.
 
-    Moves unmarked state from `usual` to a new sibling, unless a running program holds it.
+    Moves unmarked state from `usual` to a new sibling, unless a running program holds it. State that cannot move,
+    such as a mount point, stays in use.
     """
     plugins = plugins.resolve()
     if plugins == (usual.parents[1] / "plugins").resolve():
@@ -29,7 +29,8 @@ def state_folder(usual: Path, plugins: Path) -> Path:
         if not own.exists() and usual.is_dir() and not (usual / DEFAULT_SET).exists():
             _move(usual, own)
     except OSError as error:
-        raise UnavailableError(f"can't move {usual} to {own}: {error.strerror}; move it, or set --state-dir") from error
+        log.warning("can't move the state, so it is used in place", old=str(usual), new=str(own), error=error.strerror)
+        return usual
     return own
 
 
