@@ -23,6 +23,7 @@ from skep.plugins.cloud.account import Account, credentials, open_accounts
 from skep.plugins.cloud.instances import LAG_S, UNLISTED_S, CloudInstances
 from tests.fakes.clouds import CLOUDS
 from tests.fakes.clouds.cloud import FAILED, KEY, Cloud, HandClock, Request
+from tests.log_lines import capture_logs
 from tests.plugins.cloud_machines import INIT, ids, leftovers, spec
 
 Opener = Callable[[str], Cloud]
@@ -216,12 +217,14 @@ async def test_an_account_without_a_location_needs_one_in_the_spec(opened: Opene
         ("openstack", {"ex_blockdevicemappings": [{"source_type": "image", "delete_on_termination": False}]}),
     ],
 )
-async def test_only_new_specs_are_refused_for_disks_that_get_lost(
+async def test_specs_with_disks_that_get_lost_pass_with_a_warning(
     opened: Opener, provider: str, options: dict[str, Any]
 ) -> None:
+    """Scaling and a manager's restart validate stored specs."""
     cloud = opened(provider)
-    with pytest.raises(InvalidError, match="must be true"):
+    with capture_logs() as logs:
         await cloud.plugin().validate(cloud.properties(Options=options))
+    assert [line["level"] for line in logs] == ["warning"]
     assert [await cloud.plugin().provision(spec(cloud, "one", Options=options))] == await ids(cloud.plugin())
 
 

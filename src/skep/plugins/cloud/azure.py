@@ -56,7 +56,7 @@ class Azure(Provider):
 
     def doubts(self, order: Order) -> Iterator[Fault]:
         if not order.options.get("ex_use_managed_disks", "ex_storage_account" not in order.options):
-            yield Fault("must be true, because Azure deletes only managed disks", "Options.ex_use_managed_disks")
+            yield Fault("counts as true, because Azure deletes only managed disks", "Options.ex_use_managed_disks")
 
     def machines(self, driver: Driver) -> list[Resource]:
         items = list(_items(driver, MACHINE))

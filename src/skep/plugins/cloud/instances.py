@@ -17,6 +17,7 @@ from weakref import WeakValueDictionary
 import msgspec
 from msgspec import Meta
 
+from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
@@ -89,11 +90,14 @@ class CloudInstances:
         self._lenient = lenient
 
     async def validate(self, properties: RawJson) -> None:
-        self._ordered(InstanceSpec(properties), is_new=True)
+        """Doubts are only logged, because scaling and a manager's restart validate stored specs too."""
+        cloud, order = self._ordered(InstanceSpec(properties))
+        for doubt in cloud.account.provider.doubts(order):
+            log.warning(str(doubt), provider=cloud.account.name)
 
     async def provision(self, spec: InstanceSpec) -> str:
         """Return once the cloud lists and has started the machine. A repeated request finds it by its tags."""
-        cloud, order = self._ordered(spec, is_new=False)
+        cloud, order = self._ordered(spec)
         return cloud.id_of(await cloud.provision(order))
 
     async def destroy(self, instance: str) -> None:
@@ -108,7 +112,7 @@ class CloudInstances:
         found = [_description(c.id_of(r), r) for c, listing in zip(clouds, listings, strict=True) for r in listing]
         return [one for one in found if tags.items() <= one.tags.items()]
 
-    def _ordered(self, spec: InstanceSpec, *, is_new: bool) -> "tuple[_Cloud, Order]":
+    def _ordered(self, spec: InstanceSpec) -> "tuple[_Cloud, Order]":
         """InvalidError lists every fault."""
         given = read(spec.properties, CloudProperties, lenient=self._lenient)
         options, faults = _options(given.options)
@@ -123,8 +127,7 @@ class CloudInstances:
         order = Order(
             given.size, given.image, given.location, given.authorized_key.strip(), options, name, tags, spec.init
         )
-        provider = cloud.account.provider
-        if faults := [*faults, *provider.faults(order), *(provider.doubts(order) if is_new else ())]:
+        if faults := [*faults, *cloud.account.provider.faults(order)]:
             raise InvalidError(faults)
         return cloud, order
 

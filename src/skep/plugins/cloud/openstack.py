@@ -42,7 +42,7 @@ class OpenStack(Provider):
     def doubts(self, order: Order) -> Iterator[Fault]:
         if any(_is_new(disk) and not disk["delete_on_termination"] for disk in _disks(order)):
             yield Fault(
-                "delete_on_termination must be true for a new volume, because skep could not find the volume again",
+                "a new volume without delete_on_termination outlives its machine, and skep cannot find it again",
                 "Options.ex_blockdevicemappings",
             )
 

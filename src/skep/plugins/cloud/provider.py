@@ -109,7 +109,7 @@ class Provider(ABC):
                 yield Fault(f"is not an option of {self.name}; it has {offered}", f"Options.{name}")
 
     def doubts(self, order: Order) -> Iterator[Fault]:
-        """Find the properties that only new specs are refused for. Stored specs still get their machines."""
+        """Find the properties that deserve a warning."""
         return iter(())
 
     @abstractmethod
