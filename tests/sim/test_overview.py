@@ -110,6 +110,17 @@ def test_an_unplaceable_workload_is_a_warning_in_the_log(kind: str) -> None:
     simulated(body, kind)
 
 
+def test_a_scale_up_logs_no_warning() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        with capture_logs() as logs:
+            await core.scale(Key(Kind.WORKLOAD, "web"), 12, "ann")
+            await sim.clock.sleep(120)
+        assert "Unavailable" in [line.get("reason") for line in logs]
+        assert {line["level"] for line in logs} <= {"debug", "info"}
+
+    simulated(body)
+
+
 def test_a_total_outage_is_a_warning_in_the_log() -> None:
     async def body(sim: Simulation, core: ControlPlane) -> None:
         with capture_logs() as logs:

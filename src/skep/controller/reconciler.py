@@ -363,7 +363,8 @@ class Reconciler:
         updated = self._updated_record(record, desired, observed, plan, ledger)
         await self._records.write(updated)
         for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
-            self._event_log.report(key, one.reason, one.message)
+            is_scaled_up = one.reason == "Unavailable" and updated.observed_generation != record.observed_generation
+            self._event_log.report(key, one.reason, one.message, is_expected=is_scaled_up)
         if (settled.resume or begun) and await self._catalog.get(key) is None:
             return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)

@@ -612,10 +612,10 @@ class EventLog:
         self._unwritten.append(event)
         return event
 
-    def report(self, key: Key | str, reason: str, message: str) -> None:
+    def report(self, key: Key | str, reason: str, message: str, *, is_expected: bool = False) -> None:
         """Record an event and log it. `say` is for callers that write a log line of their own."""
         event = self.say(key, reason, message)
-        write = log.warning if reason in TROUBLE else log.info
+        write = log.warning if reason in TROUBLE and not is_expected else log.info
         write("news", key=event.key, reason=reason, text=event.message)
 
     async def flush(self) -> None:
