@@ -85,10 +85,11 @@ def start_rows(what: str, plugins: Sequence[str], limit: float, pair: Pair, roun
 
 
 def other_plugin_rows(pair: Pair, rounds: int) -> list[Row]:
-    """Every plugin has the file plugin's target, scaled to this host."""
+    """These have the file plugin's target, scaled to this host, unless they need the Docker client to start."""
     took = {plugin: medians(partial(starting, [plugin]), pair, rounds)[0] for plugin in PLUGINS}
     limit_s = 0.2 * took[INSTANCE][1] / PLUGIN_THEN_S
-    return [Row(f"{one} from start to answering", "s", *took[one], limit_s / took[one][1]) for one in PLUGINS[1:]]
+    limits = {one: None if one == "instance-docker" else limit_s / took[one][1] for one in PLUGINS[1:]}
+    return [Row(f"{one} from start to answering", "s", *took[one], limit) for one, limit in limits.items()]
 
 
 def serving(release: Release) -> Figures:
