@@ -374,14 +374,64 @@ def test_credentials_come_from_the_environment_and_from_a_file_of_ones_own(tmp_p
 
 async def test_unknown_providers_and_credentials_are_told(cloud: Cloud) -> None:
     with pytest.raises(RejectedError, match="does not accept the fields"):
-        await open_accounts({"digitalocean": {"token": "k"}}, cloud.clock)["digitalocean"].machines()
+        await open_accounts({"digitalocean": {"key": "k", "cls": "x"}}, cloud.clock)["digitalocean"].machines()
     with pytest.raises(NotFoundError, match="unknown provider nimbus; supported providers: azure_arm, digitalocean"):
         open_accounts({"nimbus": {"key": "k"}}, HandClock())
+
+
+@pytest.mark.parametrize(
+    ("variable", "value", "named"),
+    [
+        ("EC2_REGION", "eu-west-1", r"SKEP_CLOUD_EC2_KEY, SKEP_CLOUD_EC2_SECRET \(.* file: ec2.key, ec2.secret\)"),
+        ("DIGITALOCEAN_KEY", "", "set SKEP_CLOUD_DIGITALOCEAN_KEY "),
+        ("GCE_KEY", "k", "set SKEP_CLOUD_GCE_USER_ID, SKEP_CLOUD_GCE_PROJECT "),
+    ],
+)
+def test_the_start_names_missing_credentials(variable: str, value: str, named: str) -> None:
+    with pytest.raises(NotFoundError, match=named):
+        open_accounts(credentials({f"SKEP_CLOUD_{variable}": value}, None), HandClock())
+
+
+def test_an_ignored_variable_is_named_without_its_value() -> None:
+    with capture_logs() as logs, pytest.raises(NotFoundError):
+        credentials({"SKEP_CLOUD_AWS_KEY": "hunter2", "HOME": "/"}, None)
+    assert (len(logs), "ignoring SKEP_CLOUD_AWS_KEY" in str(logs), "hunter2" in str(logs)) == (1, True, False)
+
+
+async def test_an_incomplete_account_beside_a_complete_one_is_named(cloud: Cloud) -> None:
+    with capture_logs() as logs:
+        accounts = open_accounts({"openstack": cloud.credentials(), "ec2": {"key": "k"}}, cloud.clock)
+    assert "set SKEP_CLOUD_EC2_SECRET " in str(logs)
+    plugin = CloudInstances(accounts, cloud.clock)
+    assert await plugin.provision(spec(cloud, "one"))
+    with pytest.raises(InvalidError, match="set SKEP_CLOUD_EC2_SECRET "):
+        await plugin.validate(cloud.properties(Provider="ec2"))
+    with pytest.raises(RejectedError, match="set SKEP_CLOUD_EC2_SECRET "):
+        await ids(plugin)
+    await accounts["openstack"].machines()
+
+
+async def test_a_login_without_a_project_name_is_still_tried(cloud: Cloud) -> None:
+    token = {"ex_force_auth_token": "t", "ex_force_base_url": cloud.credentials()["ex_force_auth_url"]}
+    await cloud.plugin(secret="", ex_tenant_name="", **token).validate(cloud.properties())
+    with pytest.raises(RejectedError, match="set SKEP_CLOUD_OPENSTACK_KEY "):
+        await ids(cloud.plugin(key=""))
+
+
+async def test_validate_names_unknown_providers_and_properties(cloud: Cloud) -> None:
+    plugin = CloudInstances(open_accounts({"openstack": cloud.credentials()}, cloud.clock), cloud.clock, lenient=True)
+    with pytest.raises(InvalidError, match="unknown provider aws; supported providers: azure_arm, digitalocean, ec2"):
+        await plugin.validate(cloud.properties(Provider="aws"))
+    with capture_logs() as logs:
+        await plugin.validate(cloud.properties())
+        await plugin.validate(cloud.properties(Region="north"))
+    assert [(line["level"], "Region" in line["error"]) for line in logs] == [("warning", True)]
 
 
 def test_opening_an_account_does_not_import_libcloud() -> None:
     script = (
         "import sys; from skep.plugins.cloud import account, instances;"
-        "instances.CloudInstances(account.open_accounts({'ec2': {}}, None), None); print('libcloud' in sys.modules)"
+        "instances.CloudInstances(account.open_accounts({'ec2': {}, 'digitalocean': {'key': 'k'}}, None), None);"
+        "print('libcloud' in sys.modules)"
     )
     assert subprocess.check_output([sys.executable, "-c", script], timeout=120) == b"False\n"

@@ -32,6 +32,16 @@ PROVIDERS = {
 }
 """Classes by libcloud's name of the provider. Each is in the module of its own name, in lower case."""
 
+_REQUIRED = {
+    "azure_arm": ("tenant_id", "subscription_id", "key", "secret"),
+    "digitalocean": ("key",),
+    "ec2": ("key", "secret"),
+    "gce": ("user_id", "key", "project"),
+    "openstack": ("key", "secret", "ex_force_auth_url", "ex_tenant_name"),
+}
+_DISPENSABLE = {"gce": ("user_id", "key"), "openstack": ("key", "secret", "ex_tenant_name")}
+"""Required arguments that other ways to log in, such as a token, leave out or empty."""
+
 CALLS_MAX = 8
 """Concurrent calls per account. More would only trigger the account's rate limit."""
 CALL_TIMEOUT_S = 300.0
@@ -60,16 +70,20 @@ def credentials(environ: Mapping[str, str], file: Path | None) -> dict[str, dict
     """
     found = _of_file(file) if file else {}
     for name, value in environ.items():
-        for provider in PROVIDERS:
-            prefix = f"{_PREFIX}{provider.upper()}_"
-            if name.startswith(prefix):
-                found.setdefault(provider, {})[name.removeprefix(prefix).lower()] = value
+        if provider := next((one for one in PROVIDERS if name.startswith(_variable(one))), ""):
+            found.setdefault(provider, {})[name.removeprefix(_variable(provider)).lower()] = value
+        elif name.startswith(_PREFIX):
+            log.warning(f"ignoring {name}, because its provider is not one of {', '.join(PROVIDERS).upper()}")
     if not found:
         raise NotFoundError(
             f"found no cloud credentials: set {_PREFIX}PROVIDER_KEY and {_PREFIX}PROVIDER_SECRET (PROVIDER is one of "
             f"{', '.join(sorted(PROVIDERS)).upper()}), or pass a file with --credentials"
         )
     return found
+
+
+def _variable(provider: str, argument: str = "") -> str:
+    return f"{_PREFIX}{provider}_{argument}".upper()
 
 
 def _of_file(file: Path) -> dict[str, dict[str, str]]:
@@ -85,13 +99,22 @@ def _of_file(file: Path) -> dict[str, dict[str, str]]:
 
 
 def open_accounts(given: Mapping[str, Mapping[str, str]], clock: Clock) -> "dict[str, Account]":
-    """Open an account per provider. Raise NotFoundError if libcloud is missing or a provider is unsupported."""
+    """Open an account per provider, and warn about incomplete credentials.
+
+    Raise NotFoundError if libcloud is missing, a provider is unsupported, or no account can log in.
+    """
     if find_spec("libcloud") is None:
-        raise NotFoundError("apache-libcloud is not installed: pip install 'skep[clouds]'")
+        raise NotFoundError("apache-libcloud is not installed: run pip install '.[clouds]' in skep's checkout")
     for name in given:
         if name not in PROVIDERS:
             raise NotFoundError(f"unknown provider {name}; supported providers: {', '.join(sorted(PROVIDERS))}")
-    return {name: Account(name, arguments, clock) for name, arguments in given.items()}
+    accounts = {name: Account(name, arguments, clock) for name, arguments in given.items()}
+    incomplete = [account.advice for account in accounts.values() if account.advice]
+    if incomplete and not any(account.is_usable for account in accounts.values()):
+        raise NotFoundError("; ".join(incomplete))
+    for advice in incomplete:
+        log.warning(advice)
+    return accounts
 
 
 class Account:
@@ -105,10 +128,25 @@ class Account:
         self._secrets = {
             text for field, text in arguments.items() if len(text) >= SECRET_CHARS_MIN and _SECRET.search(field)
         }
+        self._missing = [field for field in _REQUIRED[name] if not arguments.get(field)]
         self._threads = ThreadPoolExecutor(CALLS_MAX, thread_name_prefix=name)
         self._idle: list[Driver] = []
         self._listing = asyncio.Lock()
         self._next: asyncio.Task[Sequence[Resource]] | None = None
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether the credentials may suffice for a login."""
+        return all(field in _DISPENSABLE.get(self.name, ()) for field in self._missing)
+
+    @property
+    def advice(self) -> str:
+        """A message that names the missing or empty credentials, or "" if there are none."""
+        if not self._missing:
+            return ""
+        variables = ", ".join(_variable(self.name, field) for field in self._missing)
+        fields = ", ".join(f"{self.name}.{field}" for field in self._missing)
+        return f"the credentials for {self.name} are incomplete: set {variables} (in a --credentials file: {fields})"
 
     @cached_property
     def provider(self) -> Provider:
@@ -171,11 +209,13 @@ class Account:
 
     def _open_driver(self) -> Driver:
         """Open a driver. Raise RejectedError, with secrets redacted, if it does not accept the arguments."""
+        if not self.is_usable:
+            raise RejectedError(f"{self.advice}, or remove all credentials for {self.name}")
         try:
             return self.provider.open()
         except TypeError as error:
             text = f"libcloud's driver for {self.name} does not accept the fields of these credentials: {error}"
-            raise RejectedError(redacted(text, (), self._secrets)) from None
+            raise RejectedError(self.advice or redacted(text, (), self._secrets)) from None
 
     def _patiently(
         self, loop: asyncio.AbstractEventLoop, send: Callable[..., T], *arguments: Any, **keywords: Any

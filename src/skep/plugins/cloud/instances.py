@@ -23,7 +23,7 @@ from skep.model.errors import Fault, InvalidError, NotReadyError, RejectedError,
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
-from skep.plugins.cloud.account import Account
+from skep.plugins.cloud.account import PROVIDERS, Account
 from skep.plugins.cloud.provider import MACHINE, MACHINE_TAG, Order, Resource
 from skep.plugins.registry import REQUEST_TAG
 from skep.ports import Clock
@@ -94,6 +94,10 @@ class CloudInstances:
         cloud, order = self._ordered(InstanceSpec(properties))
         for doubt in cloud.account.provider.doubts(order):
             log.warning(str(doubt), provider=cloud.account.name)
+        try:
+            read(properties, CloudProperties)
+        except InvalidError as error:
+            log.warning("ignoring properties", error=str(error))
 
     async def provision(self, spec: InstanceSpec) -> str:
         """Return once the cloud lists and has started the machine. A repeated request finds it by its tags."""
@@ -118,10 +122,15 @@ class CloudInstances:
         options, faults = _options(given.options)
         if given.authorized_key and not _is_public_key(given.authorized_key):
             faults.append(Fault("must be an SSH public key, such as ssh-ed25519 AAAA…", "AuthorizedKey"))
+        if given.provider not in PROVIDERS:
+            text = f"unknown provider {given.provider}; supported providers: {', '.join(PROVIDERS)}"
+            raise InvalidError([Fault(text, "Provider"), *faults])
         if (cloud := self._clouds.get(given.provider)) is None:
             known = ", ".join(sorted(self._clouds)) or "none"
             text = f"no credentials for {given.provider}; configured providers: {known}"
             raise InvalidError([Fault(text, "Provider"), *faults])
+        if not cloud.account.is_usable:
+            faults.append(Fault(cloud.account.advice, "Provider"))
         name = _name(given.name_prefix, spec.tags.get(REQUEST_TAG, ""))
         tags = {**spec.tags, MACHINE_TAG: name} | ({} if spec.logical_id is None else {LOGICAL_ID_TAG: spec.logical_id})
         order = Order(
