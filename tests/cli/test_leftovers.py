@@ -77,7 +77,11 @@ async def test_only_unmanaged_machines_and_detached_disks_are_listed(shell: Shel
         assert (lines[2], lines[-1]) == ("", "  infrakit instance destroy --name PLUGIN ID")
         for one in found:
             await plugin.destroy(one["id"])
-        assert await leftovers(shell) == Result(0, "Found no leftovers in cloud.\n", "")
+        clean = await leftovers(shell)
+    assert (clean.code, clean.err) == (0, "")
+    assert clean.out.startswith("Found no leftovers.\nAsked these plugin programs: cloud.\n")
+    assert "built into `skep serve` were not asked" in clean.out
+    assert set(clean.out.splitlines()[1:]) < set(lines)
     assert (len(cloud.machines), len(cloud.parts)) == (2, 2)
 
 
@@ -95,5 +99,6 @@ async def test_an_unasked_cloud_never_looks_clean(shell: Shell, cloud: Cloud, fo
     async with served(folder, "cloud", instance_methods(cloud.plugin())):
         away = await leftovers(shell)
     assert (absent.code, away.code, "Found no" in absent.out + away.out) == (1, 1, False)
-    assert "no instance plugin is running" in absent.err
+    assert "no instance plugin program is running" in absent.err
+    assert "built into `skep serve` were not asked" in absent.err
     assert "could not ask cloud: could not list the machines on gce: connection refused" in away.err

@@ -22,12 +22,22 @@ ADVICE = (
     "  infrakit instance destroy --name PLUGIN ID",
 )
 
+NOT_ASKED = (
+    "Plugins that are built into `skep serve` were not asked. To find their machines:",
+    "  instance-docker: docker volume ls --filter label=skep.machine",
+    "  instance-file: see instances/ in the state directory",
+)
+
 
 def leftovers(client: Client, group: str, form: str) -> None:
-    """List machines and disks that no group manages.
+    """List plugin programs' unmanaged machines and disks.
 
-    Asks each running instance plugin for the machines of groups that neither the server nor a group plugin has, and
-    for disks and network interfaces without a machine. With GROUP, lists only that group's, and needs no server.
+    Asks each instance plugin in `skep plugin ls` for the machines of groups that neither the server nor a group plugin
+    has, and for disks and network interfaces without a machine. With GROUP, lists only that group's, and needs no
+    server.
+
+    Plugins that are built into `skep serve` are not asked. For the machines of instance-docker, run `docker volume ls
+    --filter label=skep.machine`. The machines of instance-file are in instances/ in the state directory.
 
     \b
     Examples:
@@ -40,7 +50,7 @@ def leftovers(client: Client, group: str, form: str) -> None:
     faults = [f"could not ask {one.name}: {one.detail}" for one in plugins if one.state != ANSWERING]
     if not sources:
         hint = "start one with `skep plugin start`, such as instance-cloud"
-        raise Failure("\n".join([f"no instance plugin is running in {folder}: {hint}", *faults]))
+        raise Failure("\n".join([f"no instance plugin program is running in {folder}: {hint}", *faults, *NOT_ASKED]))
     listed: list[dict[str, str]] = []
     for source in sources:
         try:
@@ -50,9 +60,9 @@ def leftovers(client: Client, group: str, form: str) -> None:
     managed = _managed(client, plugins, needs_server=not group)  # read last, so that it has each new group
     found = [r for r in listed if group in ("", r["group"]) and (r["kind"] != "machine" or r["group"] not in managed)]
     table = Table(("PLUGIN", "GROUP", "KIND", "ID"), tuple(tuple(one.values()) for one in found))
-    nothing = f"Found no leftovers in {', '.join(one.name for one in sources)}."
+    scope = [f"Asked these plugin programs: {', '.join(one.name for one in sources)}.", *NOT_ASKED]
     if found or not faults:
-        emit(found, form, lambda: [*show(table), "", *ADVICE] if found else [nothing])
+        emit(found, form, lambda: [*show(table), "", *scope, "", *ADVICE] if found else ["Found no leftovers.", *scope])
     if faults:
         raise Failure("\n".join(["the list is incomplete:", *faults]))
 
