@@ -71,6 +71,30 @@ def test_a_misplaced_no_break_space_is_named_with_its_line(tmp_path: Path, name:
         read_document(str(tmp_path / name))
 
 
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        ("Name: web\nImage:\xa0web:1\nCount: 1\n", 2),
+        ("Name: web\nImage:\xa0web:1\n\n# a\nCount: 1\n", 2),
+    ],
+)
+def test_a_no_break_space_that_breaks_yaml_is_the_only_error(tmp_path: Path, text: str, line: int) -> None:
+    told = f"{line}: replace the no-break space with a space"
+    with pytest.raises(InvalidError) as caught:
+        parse([SourceFile("a.yaml", text)])
+    assert [str(fault) for fault in caught.value.faults] == [f"a.yaml:{told}"]
+    (tmp_path / "a.yaml").write_text(text)
+    with pytest.raises(log.Failure, match=f"^[^;]*{told}$"):
+        read_document(str(tmp_path / "a.yaml"))
+    with pytest.raises((Failure, InvalidError), match=f"^.*a.yaml:{told}$"):
+        load_stack([str(tmp_path / "a.yaml")], "shop")
+
+
+def test_a_distant_no_break_space_hides_no_syntax_error() -> None:
+    with pytest.raises(InvalidError, match=r"a.yaml:4: invalid YAML: .*; in line 2, replace"):
+        parse([SourceFile("a.yaml", "Name: |\n  oui\xa0!\nCount: 1\nImage: a: b\n")])
+
+
 def test_no_break_spaces_in_text_are_kept() -> None:
     text = 'Name: web # a\xa0\nImage: web:1\nCount: 1\nEnv:\n  - A=10\xa0km\n  - "B=\xa0"\n'
     as_json = json.dumps({"Name": "web", "Image": "web:1", "Count": 1, "Env": ["A=10\xa0km", "B=\xa0"]})

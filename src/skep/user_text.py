@@ -32,6 +32,12 @@ def no_break_line(text: str) -> int:
     return next((text.count("\n", 0, token.start()) + 1 for token in tokens if token["space"]), 0)
 
 
+def is_next_to(text: str, space_line: int, error_line: int) -> bool:
+    """Whether a no-break space is in the line of a YAML error, or in the last line with content above it."""
+    between = text.split("\n")[space_line : error_line - 1]
+    return 0 < space_line <= error_line and all(line.strip()[:1] in ("", "#") for line in between)
+
+
 def has_misplaced_space(scalar: str) -> bool:
     """Whether an unquoted YAML scalar has a no-break space where a space would indent, separate or start a comment.
 

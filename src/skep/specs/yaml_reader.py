@@ -36,7 +36,7 @@ from skep.specs.json_reader import (
     string_fault,
 )
 from skep.specs.validation import OCTAL, is_file_mode
-from skep.user_text import REPLACE_OR_QUOTE, has_misplaced_space, space_hint
+from skep.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, is_next_to, no_break_line, space_hint
 
 TEXT_MAX = 256 * 1024
 """Characters in one YAML file. ruamel reads ordinary text at 270 kB/s. An unterminated tag takes quadratic time: 1.3 s
@@ -228,10 +228,11 @@ def _events(text: str) -> Iterator[Event]:
             yield event
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
+        line, space_line = mark.line + 1 if mark else 0, no_break_line(text)
+        if is_next_to(text, space_line, line):
+            raise UnreadableError(REPLACE_SPACE, space_line) from error
         told = " ".join(part for part in (error.context, error.problem) if part)
-        raise UnreadableError(
-            f"invalid YAML: {told[:SHOWN_MAX]}{space_hint(text)}", mark.line + 1 if mark else 0
-        ) from error
+        raise UnreadableError(f"invalid YAML: {told[:SHOWN_MAX]}{space_hint(text)}", line) from error
     except (YAMLError, ValueError, OverflowError) as error:
         first = (str(error).strip() or "unreadable").splitlines()[0]
         raise UnreadableError(f"invalid YAML: {first[:SHOWN_MAX]}", 0) from error

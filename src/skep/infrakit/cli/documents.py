@@ -9,7 +9,15 @@ import sys
 
 from skep.infrakit.cli.json_text import NULL, WHITE, Number, compact, members, read, string, strings
 from skep.infrakit.cli.log import Failure
-from skep.user_text import REPLACE_OR_QUOTE, decode, has_misplaced_space, space_hint
+from skep.user_text import (
+    REPLACE_OR_QUOTE,
+    REPLACE_SPACE,
+    decode,
+    has_misplaced_space,
+    is_next_to,
+    no_break_line,
+    space_hint,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -31,7 +39,7 @@ def read_document(name: str) -> str:
     try:
         return _as_json(text, name)
     except Failure as error:
-        if REPLACE_OR_QUOTE not in str(error) and (hint := space_hint(text)):
+        if REPLACE_SPACE not in str(error) and (hint := space_hint(text)):
             raise Failure(f"{error}{hint}") from error
         raise
 
@@ -168,6 +176,8 @@ def json_of_yaml(text: str) -> str:
         return _Writer().write(YAML(typ="safe", pure=True).compose(text))
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
+        if mark and is_next_to(text, line := no_break_line(text), mark.line + 1):
+            raise Failure(f"yaml: line {line}: {REPLACE_SPACE}") from error
         raise Failure(f"yaml: {f'line {mark.line + 1}: ' if mark else ''}{error.problem or error.context}") from error
     except YAMLError as error:
         raise Failure(f"yaml: {error}") from error

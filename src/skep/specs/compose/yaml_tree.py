@@ -14,7 +14,7 @@ from ruamel.yaml.scanner import Scanner, ScannerError
 from ruamel.yaml.tokens import ScalarToken
 
 from skep.specs.compose.report import QUOTED_MAX, VALUES, WRITTEN_VALUES, YAML_CHARACTERS, YAML_LINES, Place, Report
-from skep.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, no_break_line
+from skep.user_text import REPLACE_OR_QUOTE, REPLACE_SPACE, has_misplaced_space, is_next_to, no_break_line
 
 DEPTH_MAX = 32
 """The deepest key of the Compose format is at level 9."""
@@ -65,9 +65,11 @@ def parse(text: str, file: str, report: Report) -> Node | None:
         return _TreeBuilder(yaml.parse(text), file, report).document()
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
-        report.error(Place(file, mark.line + 1 if mark else 0), f"invalid YAML: {_problem(error)}")
-        if line := no_break_line(text):
-            report.error(Place(file, line), REPLACE_SPACE)
+        line, space_line = mark.line + 1 if mark else 0, no_break_line(text)
+        if not is_next_to(text, space_line, line):
+            report.error(Place(file, line), f"invalid YAML: {_problem(error)}")
+        if space_line:
+            report.error(Place(file, space_line), REPLACE_SPACE)
     except ReaderError as error:
         report.error(Place(file, text.count("\n", 0, error.position) + 1), "invalid YAML: control character")
     except (YAMLError, ValueError, OverflowError, AssertionError):
