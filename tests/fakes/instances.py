@@ -255,9 +255,10 @@ class SimInstances:
             raise RejectedError(f"this host's engine has no image {', '.join(missing)}")
         await self._act("load images", self._kernel.timings.load_image_s)
         host = self._running(instance).host
-        host.images |= {
-            name(image): self._machines.host_images[normal(image)] for image in images for name in (normal, alias)
-        }
+        builds = self._machines.host_images
+        loaded = {name(image) or image: builds[normal(image)] for image in images for name in (normal, alias)}
+        untagged = {old: old for name, new in loaded.items() if (old := host.images.get(name, new)) != new}
+        host.images |= untagged | loaded
         self._kernel.changed(f"{instance} holds {', '.join(images)}", by_us=True)
 
     async def changes(self) -> AsyncIterator[str]:

@@ -1,9 +1,13 @@
 """Images of this host on the machines of groups, and other spellings of one image."""
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
+from typing import Any
 
 import pytest
 
+from skep.controller.backend import Resolved
+from skep.controller.services import NODES_WAIT_S, ServiceBackend
 from skep.model.engine import Image
 from skep.model.images import alias
 from skep.model.state import ConditionType
@@ -11,7 +15,7 @@ from tests.fakes.host import Host
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
-from tests.sim.test_resolving import ids
+from tests.sim.test_resolving import asked_again, ids
 
 Document = dict[str, object]
 
@@ -158,6 +162,109 @@ def test_a_listed_image_that_this_host_lacks_is_a_problem_until_it_is_built() ->
         await sim.clock.sleep(120)
         assert await messages(sim, ConditionType.IMAGE_MISSING) == []
 
+    scenario(body)
+
+
+FIRST, SECOND = (f"sha256:{digit * 64}" for digit in "12")
+
+
+def running(sim: Simulation) -> list[str]:
+    [swarm] = sim.world.swarms()
+    return [task.image for task in swarm.services.named("web").tasks if task.state == "running"]
+
+
+async def release_a_rebuild(sim: Simulation, copy_s: float = 2.0) -> None:
+    await sim.apply(managers(1), workers(1), workload("web", 2, "web:1"))
+    await sim.converged(120)
+    sim.world.kernel.timings = replace(sim.world.kernel.timings, load_image_s=copy_s)
+    sim.world.host_images["web:1"] = FIRST
+    await asked_again(sim, 2)
+    await sim.clock.sleep(1)
+    assert await messages(sim, ConditionType.WAITING) == [
+        "image web:1 is not yet loaded on all machines of group/managers, group/workers"
+    ]
+    await sim.converged(copy_s + 120)
+
+
+@pytest.mark.parametrize("copy_s", [2.0, NODES_WAIT_S + 30])
+def test_resolving_right_after_a_rebuild_releases_the_new_build(copy_s: float) -> None:
+    async def body(sim: Simulation) -> None:
+        await release_a_rebuild(sim, copy_s)
+        assert running(sim) == [FIRST] * 2
+        assert "No such image" not in "".join(sim.world.kernel.history)
+
+    scenario(body)
+
+
+def test_a_new_machine_gets_the_build_that_a_service_is_pinned_to() -> None:
+    async def body(sim: Simulation) -> None:
+        await release_a_rebuild(sim)
+        sim.world.host_images.update({"web:1": SECOND, FIRST: FIRST})
+        await sim.apply(workers(2))
+        await sim.converged(120)
+        await sim.apply(workload("web", 6, "web:1"))
+        await sim.converged(120)
+        assert running(sim) == [FIRST] * 6
+
+    scenario(body)
+
+
+async def pull_advice(sim: Simulation) -> list[str]:
+    assert sim.core is not None
+    await sim.clock.sleep(40)
+    return [problem.advice for problem in await sim.core.problems() if problem.reason == "ImagePullFailed"]
+
+
+def test_a_pinned_build_that_this_host_has_lost_points_to_resolve() -> None:
+    async def body(sim: Simulation) -> None:
+        await release_a_rebuild(sim)
+        sim.world.host_images["web:1"] = SECOND
+        await sim.apply(workers(2))
+        await sim.converged(120)
+        await sim.apply(workload("web", 6, "web:1"))
+        assert await pull_advice(sim) == ["Run `skep apply --resolve` with the workload's file."]
+        await asked_again(sim, 6)
+        await sim.converged(300)
+        assert running(sim) == [SECOND] * 6
+
+    scenario(body)
+
+
+@pytest.mark.parametrize(
+    ("image", "advice"),
+    [
+        ("own:1", "Add the image to Images of the groups, or push it."),
+        ("later:1", "Build or pull the image on this host."),
+        ("typo:1", "Push the image, or fix its name or the login."),
+    ],
+)
+def test_the_advice_for_a_failed_pull_follows_its_cause(image: str, advice: str) -> None:
+    async def body(sim: Simulation) -> None:
+        await sim.apply(listing(managers(1), "later:1"), workload("web", 1, image))
+        assert await pull_advice(sim) == [advice]
+
+    scenario(body)
+
+
+def test_a_group_that_shrinks_is_not_said_to_lack_the_image(monkeypatch: pytest.MonkeyPatch) -> None:
+    holds = []
+
+    async def resolve(*arguments: Any, **options: Any) -> Resolved:
+        resolved = await original(*arguments, **options)
+        holds.append(resolved.desired.hold)
+        return resolved
+
+    async def body(sim: Simulation) -> None:
+        await sim.apply(managers(1), workers(3), workload("web", 3, "web:1"))
+        await sim.converged(120)
+        holds.clear()
+        await sim.apply(workers(2), workload("web", 4, "web:1"))
+        await sim.converged(120)
+        assert holds
+        assert [hold for hold in holds if "not yet loaded" in hold] == []
+
+    original = ServiceBackend.resolve
+    monkeypatch.setattr(ServiceBackend, "resolve", resolve)
     scenario(body)
 
 

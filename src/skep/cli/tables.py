@@ -66,6 +66,11 @@ STACK_ADVICE = {
 NOT_STARTED = "container cannot be started"
 """Marks a crash loop without any output, as in planner/messages.py."""
 
+OUT_OF_MEMORY = "killed because it ran out of memory"
+"""Marks a crash loop that the output does not explain, as in planner/container_spec.py."""
+
+MORE_MEMORY = "Raise Resources.Limits.Memory, or free memory on the nodes."
+
 AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. To try again, use `resume` or `retry`."
 """Advice for a failed rollout that skep paused."""
 
@@ -116,6 +121,8 @@ def state_of(view: View) -> State:
 def advice(view: View) -> str:
     """The suggested action for the object's state, or an empty string."""
     state = state_of(view)
+    if state.word == "CrashLooping" and OUT_OF_MEMORY in state.detail:
+        return MORE_MEMORY
     word = "Failing" if state.word == "CrashLooping" and NOT_STARTED in state.detail else state.word
     text = AFTER_FAILURE if word == "Paused" and view["givenUp"] else ADVICE.get(word, "")
     if stack := view["name"] if view["kind"] == "stack" else view.get("stack"):

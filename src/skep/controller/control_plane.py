@@ -170,7 +170,7 @@ class ControlPlane:
             self._stack_requests,
         )
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
-        self._group_images = GroupImages(self._catalog, self._topology, world.plugins)
+        self._group_images = GroupImages(self._catalog, self._topology, world.plugins, self._record)
         self.client_logins, self._recent_images = ClientLogins(), RecentImages(world.clock, self._group_images)
         self._owner_probes = OwnerProbes(world.clock, options.controller, self._managed_uids)
         self._reconcilers: dict[Kind, Reconciler] = {}
@@ -296,6 +296,7 @@ class ControlPlane:
                 options.poll_s,
                 options.burst,
                 options.own_machine,
+                self._group_images.pinned_builds,
             ),
             Kind.WORKLOAD: self._workload_backend(term),
         }
@@ -303,7 +304,9 @@ class ControlPlane:
     def _workload_backend(self, term: int) -> Backend:
         world, options = self._world, self._options
         name, limits = options.controller, options.limits
-        groups = GroupReadiness(self._topology, self.standing, world.clock, self._is_draining)
+        groups = GroupReadiness(
+            self._topology, self.standing, world.clock, self._is_draining, self._group_images, world.wakeups.wake
+        )
         stack_services = StackServices(
             world.clusters,
             world.secrets,

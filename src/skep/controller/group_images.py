@@ -1,17 +1,26 @@
 """Tells a service whether the groups of its cluster copy its image from this host to their machines."""
 
+import asyncio
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 
 from skep.controller.clusters import Topology
+from skep.controller.image_digests import settled_image
+from skep.controller.machine_identity import GROUP_TAG
 from skep.controller.repository import SpecCatalog
 from skep.model.errors import SkepError
-from skep.model.images import alias, is_of_tag, same_image
-from skep.model.spec import GroupSpec, Kind, WorkloadSpec
+from skep.model.images import alias, is_id, is_of_tag, same_image
+from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
+from skep.model.state import Life, Record
+from skep.planner.messages import UNBUILT_IMAGE, UNLISTED_IMAGE
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import spec_of
 
 GROUP_LABEL = "skep.group"
 """The engine label in which the Swarm flavor names a node's group."""
+
+PATIENCE_S = 5.0
+"""How long a machine may take to list its images."""
 
 
 def lists(group: GroupSpec, image: str) -> bool:
@@ -22,8 +31,36 @@ def lists(group: GroupSpec, image: str) -> bool:
 class GroupImages:
     """Reads `Images` of the stored groups."""
 
-    def __init__(self, catalog: SpecCatalog, topology: Topology, plugins: Plugins) -> None:
-        self._catalog, self._topology, self._plugins = catalog, topology, plugins
+    def __init__(
+        self, catalog: SpecCatalog, topology: Topology, plugins: Plugins, record: Callable[[Key], Awaitable[Record]]
+    ) -> None:
+        self._catalog, self._topology, self._plugins, self._record = catalog, topology, plugins, record
+
+    async def is_outdated(self, group: GroupSpec, image: str, leaving: Collection[str]) -> bool:
+        """Whether a machine lacks this host's current build. Unreachable and `leaving` machines do not count."""
+        if (copier := self._copier(group)) is None:
+            return False
+
+        async def lacks(machine: str) -> bool:
+            with suppress(SkepError, TimeoutError):
+                async with asyncio.timeout(PATIENCE_S):
+                    return bool(await copier.outdated_images(machine, [image]))
+            return False
+
+        with suppress(SkepError):
+            listed = await self._plugins.instance(group.instance.plugin).describe({GROUP_TAG: group.id})
+            staying = [one.id for one in listed if one.life is Life.RUNNING and one.id not in leaving]
+            return any(await asyncio.gather(*map(lacks, staying)))
+        return False
+
+    async def pinned_builds(self, group: GroupSpec) -> list[str]:
+        """The IDs to which workloads have pinned the group's `Images`, for their current and settled revisions."""
+        builds = set()
+        for document in await self._catalog.list(Kind.WORKLOAD):
+            record = await self._record(document.key)
+            pins = (record.image_spec, record.image), (record.settled_image_spec, settled_image(record))
+            builds |= {pin for tag, pin in pins if is_id(pin) and lists(group, tag)}
+        return sorted(builds)
 
     async def alias_on(self, cluster: str, spec: WorkloadSpec, manager: Engine) -> str:
         """The image's alias, if every node gets the image from this host and it is not known to be in a registry.
@@ -52,13 +89,14 @@ class GroupImages:
         return all(node.engine_labels.get(GROUP_LABEL) in ids for node in await manager.nodes() if node.hostname)
 
     async def pull_advice(self, cluster: str, image: str) -> str:
-        """Advice for a failed pull, if this host has the image and some groups could copy it."""
-        others = [(group, self._copier(group)) for group in await self._groups(cluster) if not lists(group, image)]
-        able = [(group, copier) for group, copier in others if copier]
+        """Advice for a failed pull, if groups could copy the image from this host, or are meant to."""
+        able = [(group, copier) for group in await self._groups(cluster) if (copier := self._copier(group))]
+        others = [str(group.key) for group, _ in able if not lists(group, image)]
         with suppress(SkepError):
-            if able and not await able[0][1].absent_images([image]):
-                names = ", ".join(str(group.key) for group, _ in able)
-                return f"this host has the image: to copy it to the machines, add it to Images of {names}"
+            if able and await able[0][1].absent_images([image]):
+                return f"{UNBUILT_IMAGE}: build or pull it on this host" if len(others) < len(able) else ""
+            if others:
+                return f"{UNLISTED_IMAGE}: to copy it to the machines, add it to Images of {', '.join(others)}"
         return ""
 
     async def _groups(self, cluster: str) -> list[GroupSpec]:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Protocol
 
 from skep.controller.clusters import Topology
-from skep.controller.group_images import lists
+from skep.controller.group_images import GroupImages, lists
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.reconciler import LastReconcile
 from skep.controller.revisions import revision_at, sized_like
@@ -44,8 +44,11 @@ class KeyState:
 class Readiness(Protocol):
     """The reasons for a service to wait for its cluster's groups."""
 
-    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
-        """Describe the groups that are still loading this image, or return ""."""
+    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument], *, pins: bool) -> str:
+        """Describe the groups that are still loading this image, or return "".
+
+        `pins`: the tag is about to be pinned, so a rebuild since the groups' last observation counts too.
+        """
 
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
         """Describe the groups that are draining machines or changing them for a new spec, or return ""."""
@@ -60,14 +63,16 @@ class GroupReadiness:
         standing: Callable[[Key], Awaitable[KeyState]],
         clock: Clock,
         is_draining: Callable[[str], bool] = lambda cluster: False,
+        images: GroupImages | None = None,
+        wake: Callable[[Key], None] = lambda key: None,
     ) -> None:
         """`is_draining` tells whether a cluster has an unfinished `skep drain`."""
-        self._is_draining = is_draining
+        self._is_draining, self._images, self._wake = is_draining, images, wake
         self._topology, self._standing, self._clock = topology, standing, clock
         self._idle: dict[Key, tuple[int, float]] = {}
 
-    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument]) -> str:
-        late = [str(d.key) for d in self._on(cluster, world) if not d.removed and await self._lacks(d, image)]
+    async def pending_image(self, cluster: str, image: str, world: Sequence[SpecDocument], *, pins: bool) -> str:
+        late = [str(d.key) for d in self._on(cluster, world) if not d.removed and await self._lacks(d, image, pins)]
         return f"image {image} is not yet loaded on all machines of {', '.join(late)}" if late else ""
 
     async def moves(self, cluster: str, world: Sequence[SpecDocument]) -> str:
@@ -80,13 +85,20 @@ class GroupReadiness:
         here = {p.key for p in self._topology.places(world) if p.cluster == cluster and p.key.kind is Kind.GROUP}
         return [d for d in world if d.key in here]
 
-    async def _lacks(self, document: SpecDocument, image: str) -> bool:
+    async def _lacks(self, document: SpecDocument, image: str, pins: bool) -> bool:
+        """Asks the machines, unless the last observation is enough to rule it out."""
         spec = spec_of(document.spec)
-        if not isinstance(spec, GroupSpec) or not lists(spec, image):
+        if self._images is None or not isinstance(spec, GroupSpec) or not lists(spec, image):
             return False
-        seen = _seen_of(document, await self._standing(document.key))
+        standing = await self._standing(document.key)
+        seen = _seen_of(document, standing)
         drifts = {f"image {listed}" for listed in spec.images if same_image(listed, image)}
-        return seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
+        is_noticed = seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
+        leaving = {e.member for e in standing.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)}
+        lacks = (pins or is_noticed) and await self._images.is_outdated(spec, image, leaving)
+        if lacks and not is_noticed:
+            self._wake(document.key)
+        return lacks
 
     async def _is_moving(self, document: SpecDocument) -> bool:
         """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""

@@ -219,6 +219,10 @@ A listing may be stale, or an unanswered creation may still succeed, and only on
 UNKNOWN_HEALTH = MemberHealth(Health.UNKNOWN)
 
 
+PinnedBuilds = Callable[[GroupSpec], Awaitable[Sequence[str]]]
+"""Returns the image IDs that services name. A new machine needs these too, since their tags may have moved."""
+
+
 @dataclass(frozen=True, slots=True)
 class Group:
     """The inputs of a group's actuator.
@@ -241,6 +245,7 @@ class Group:
     lapsed: str = ""
     first: Spec | None = None
     idle: bool = False
+    pinned_builds: PinnedBuilds | None = None
 
 
 class GroupBackend:
@@ -257,12 +262,13 @@ class GroupBackend:
         poll_s: float,
         burst: int = BURST_MAX,
         own: str = "",
+        pinned_builds: PinnedBuilds | None = None,
     ) -> None:
         self._topology, self._plugins, self._clusters, self._clock = topology, plugins, clusters, clock
         self._limits, self._drain_wait_s, self._poll_s, self._burst = limits, drain_wait_s, poll_s, burst
         self._memories: dict[Key, GroupCache] = {}
         self._lapsing: dict[Key, tuple[str, float]] = {}
-        self._own = own
+        self._own, self._pinned_builds = own, pinned_builds
         self._tokens = TokenRotation(clusters, clock)
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
@@ -340,6 +346,7 @@ class GroupBackend:
             place,
             ends=self._ends(place.cluster, managers),
             first=first_spec(document),
+            pinned_builds=self._pinned_builds,
         )
 
     def _ends(self, cluster: str, managers: Sequence[Place]) -> bool:
@@ -627,7 +634,8 @@ class GroupActuator:
     async def _boot(self, group: Group, instance: Bootable, spec: InstanceSpec, advance: Advance) -> None:
         machine = await instance.boot(spec)
         if group.spec.images and can(instance, HoldsImages):
-            outdated = await instance.outdated_images(machine, group.spec.images)
+            builds = await group.pinned_builds(group.spec) if group.pinned_builds else ()
+            outdated = await instance.outdated_images(machine, [*group.spec.images, *builds])
             if outdated:
                 await advance(Phase.PROVISION)
                 await instance.load_images(machine, outdated)

@@ -35,7 +35,7 @@ from skep.model.errors import (
     SkepError,
     UnavailableError,
 )
-from skep.model.images import ALIAS_PREFIX, is_of_tag, same_image
+from skep.model.images import ALIAS_PREFIX, is_id, is_of_tag, same_image
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
@@ -44,6 +44,7 @@ from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, M
 from skep.planner import service_adoption, service_spec
 from skep.planner.docker_limits import newer_fields, swarm_refusal, version_refusal
 from skep.planner.members import lasting_s
+from skep.planner.messages import LOST_BUILD
 from skep.planner.service_spec import (
     DOUBLED,
     FAILED,
@@ -131,7 +132,8 @@ FORMATS = range(FIRST_FORMAT, FORMAT + 1)
 NODES_WAIT_S = 60.0
 """How long a revision waits for new machines, or for an image that groups copy to their machines.
 
-Only the first revision waits for machines, because Swarm never rebalances running tasks.
+Only the first revision waits for machines, because Swarm never rebalances running tasks. A request to resolve a
+tag again waits for the image without a limit, because it would otherwise pin the old build and report success.
 """
 
 
@@ -148,7 +150,7 @@ class Workload:
     platforms: the image's platforms, if known.
     accepted_s: the wall time at which the revision was stored.
     last_complete: the revision to restore if this release fails.
-    awaits_image: groups are still copying the image to their machines, so a new tag is not pinned yet.
+    awaits_image: groups are still copying the image to their machines, so the tag is not pinned yet.
     """
 
     spec: WorkloadSpec
@@ -275,7 +277,10 @@ class ServiceBackend:
         owner_probes = None if document.removed else self._owner_probes
         accepted_s = document.history[0].when_s if document.history else 0.0
         may_wait = not hold and 0 <= self._clock.wall_s() - accepted_s < NODES_WAIT_S
-        loading = await self._surroundings.pending_image(cluster, spec.image, world) if may_wait else ""
+        pins = not (hold or document.removed) and is_due(asked, record, spec.image)
+        loading = ""
+        if may_wait or (pins and not spec.stack and is_awaited(asked, record)):
+            loading = await self._surroundings.pending_image(cluster, spec.image, world, pins=pins)
         workload = Workload(
             spec,
             cluster,
@@ -287,7 +292,7 @@ class ServiceBackend:
             formed=formed or static,
             is_asked_anew=document.generation > record.observed_generation,
             accepted_s=accepted_s,
-            awaits_image=bool(loading) and not same_image(record.image_spec, spec.image),
+            awaits_image=bool(loading) and pins,
             group_images=self._group_images,
             memory_kills=self._memory_kills,
         )
@@ -298,13 +303,14 @@ class ServiceBackend:
         # An unknown cluster is an error only before the service has been created.
         is_known = document.removed or bool(record.made_in) or (engine is not None and bool(cluster))
         nowhere = "" if is_known else unplaced(cluster, self._topology.names(world))
-        hold = prepared.desired.hold or refusal or nowhere or hold or missing
+        hold = prepared.desired.hold or refusal or nowhere or hold or missing or loading
         if not hold and may_wait:
-            hold = loading or await self._awaited_nodes(document, record, engine, cluster, world)
+            hold = await self._awaited_nodes(document, record, engine, cluster, world)
         moves = "" if hold or not is_newer(document, record) else await self._surroundings.moves(cluster, world)
         desired = replace(prepared.desired, hold="" if document.removed else hold or moves, refused=bool(refusal))
-        desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
-        poll_s = MOVES_POLL_S if moves or missing else None
+        waits = is_awaited(asked, record)
+        desired = apply_pause(replace(desired, withheld=waits and workload.awaits_image), asked, document, waits=waits)
+        poll_s = MOVES_POLL_S if moves or missing or loading else None
         refusal = refusal or nowhere
         return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
 
@@ -448,7 +454,10 @@ class ServiceActuator:
             return member
         images, cluster, image = workload.group_images, workload.cluster, workload.spec.image
         advice = [await images.pull_advice(cluster, image)]
-        if any(service_spec.image_of(spec).startswith(ALIAS_PREFIX) for spec in workload.rendered.values()):
+        references = {service_spec.image_of(spec) for spec in workload.rendered.values()}
+        if any(map(is_id, references)) and not (is_id(image) or workload.spec.stack or any(advice)):
+            advice.append(f"{LOST_BUILD}: if the tag {image} has moved, `skep apply --resolve` releases its new build")
+        if any(reference.startswith(ALIAS_PREFIX) for reference in references):
             with contextlib.suppress(SkepError):
                 if workload.engine and not await images.reaches_all(cluster, image, workload.engine):
                     how = "deploy the stack again" if workload.spec.stack else "apply with --resolve"

@@ -23,6 +23,11 @@ def normal(image: str) -> str:
     return image if not image or ":" in image.rpartition("/")[2] or _ID.fullmatch(image) else f"{image}:latest"
 
 
+def is_id(image: str) -> bool:
+    """Whether the reference is an image's ID, which names one build."""
+    return bool(_ID.fullmatch(image))
+
+
 def same_image(one: str, other: str) -> bool:
     """Whether two references differ at most in their spelling."""
     return one == other or normal(one) == normal(other)

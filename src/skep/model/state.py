@@ -207,7 +207,7 @@ class Desired:
     may_complete: numbered members can complete their slots, even if the object is not a job.
     paused: who paused rollouts and why. The other fields then describe the template from before the pause, and members
         of other templates stay (W49).
-    withheld: a newer template waits for the pause to end.
+    withheld: a newer template waits for the pause or the hold to end.
     given_up: skep paused the rollout because it failed (W47).
     undone: the failure that made skep roll back to this template.
     lasting_s: converged time before `skep wait` succeeds; 0 for groups and jobs (W54).

@@ -61,6 +61,11 @@ REMOVING = "Removing"
 DEPLOYED_ELSEWHERE = "DeployedElsewhere"
 """The reason of the Progressing condition after another tool has deployed a stack's service."""
 
+UNLISTED_IMAGE = "this host has the image"
+UNBUILT_IMAGE = "Images lists the image, but this host lacks it"
+LOST_BUILD = "the service is pinned to a build that the node lacks"
+"""Causes of a failed pull that no registry mends."""
+
 NOT_STARTED = "container cannot be started"
 """Begins the error of a crash loop in which no program ran, so that there is no output to read."""
 

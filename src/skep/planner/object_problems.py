@@ -17,7 +17,7 @@ from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
 from skep.planner.container_spec import OUT_OF_MEMORY
 from skep.planner.members import LASTING_MAX_S
-from skep.planner.messages import NOT_STARTED
+from skep.planner.messages import LOST_BUILD, NOT_STARTED, UNBUILT_IMAGE, UNLISTED_IMAGE
 
 AT_ONCE, NEVER = 0.0, math.inf
 RETRYING_S = 60.0
@@ -179,6 +179,13 @@ _CRASH_CAUSES = {
 }
 """Replace the rule for CrashLooping if its error has this text. The containers' output does not explain these."""
 
+_PULL_ADVICE = {
+    UNLISTED_IMAGE: "Add the image to Images of the groups, or push it.",
+    UNBUILT_IMAGE: "Build or pull the image on this host.",
+    LOST_BUILD: "Run `skep apply --resolve` with the workload's file.",
+}
+"""Replaces the advice for ImagePullFailed if its error has this text."""
+
 SIDE_RULES = {
     "Paused": Rule(
         NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
@@ -247,6 +254,9 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
 
 def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
     """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
+    if reason == "ImagePullFailed":
+        advice = (advice for text, advice in _PULL_ADVICE.items() if text in stated[reason].message)
+        return replace(RULES[reason], advice=next(advice, RULES[reason].advice))
     if reason != "CrashLooping":
         return RULES[reason]
     release, loop = facts.release, stated[reason]

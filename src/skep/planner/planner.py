@@ -78,7 +78,7 @@ def _update_in_place(draft: Draft) -> None:
             _adopt(draft, member)
         elif _refused_by_cluster(draft.census, member):
             draft.note(NoteKind.REVISION_FAILED, detail=member.detail)
-        elif outdated and desired.hold:
+        elif desired.hold and (outdated or (desired.in_place and desired.withheld and not desired.paused)):
             draft.note_hold()
         elif outdated:
             draft.try_act(Action(ActionKind.UPDATE, Reason.OUTDATED, member.slot, member.id, member.drift))

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from skep.model.engine import Container
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
-from skep.model.images import alias, normal
+from skep.model.images import alias, is_id, normal
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
@@ -38,6 +38,12 @@ def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[st
     """Return the host's images that are missing or different on the machine."""
     names = {image: normal(image) for image in wanted}
     return [image for image, name in names.items() if name in host and machine.get(name) != host[name]]
+
+
+async def _held(engine: Engine, images: Sequence[str]) -> Mapping[str, str]:
+    """Return the engine's image IDs by tag. IDs among `images` map to themselves, if the engine has them."""
+    builds = {image: image for image in images if is_id(image) and await engine.image(image)}
+    return {**await engine.image_ids(), **builds}
 
 
 # --- Plugin
@@ -304,7 +310,7 @@ class DockerInstances:
         return self._endpoints.url(instance) if self._folder(instance).path.is_dir() else None
 
     async def outdated_images(self, instance: str, images: Sequence[str]) -> Sequence[str]:
-        host, held = await self._engine.image_ids(), await self._endpoints.inner(instance).image_ids()
+        host, held = await _held(self._engine, images), await _held(self._endpoints.inner(instance), images)
         stale = self._stale(instance, images, host, held)
         return [
             image for image in images if image in stale or (normal(image) in host and self._lacks_alias(image, held))
@@ -324,19 +330,19 @@ class DockerInstances:
         return [image for image in different if self._loaded.get((instance, image)) != _ids(image, host, held)]
 
     async def absent_images(self, images: Sequence[str]) -> Sequence[str]:
-        host = await self._engine.image_ids()
+        host = await _held(self._engine, images)
         return [image for image in images if normal(image) not in host]
 
     async def load_images(self, instance: str, images: Sequence[str]) -> None:
         if absent := await self.absent_images(images):
             raise RejectedError(f"this host's engine has no image {', '.join(absent)}: pull or build it there first")
-        host, inner = await self._engine.image_ids(), self._endpoints.inner(instance)
-        if stale := self._stale(instance, images, host, await inner.image_ids()):
+        host, inner = await _held(self._engine, images), self._endpoints.inner(instance)
+        if stale := self._stale(instance, images, host, await _held(inner, images)):
             await inner.load_images(self._engine.save_images([normal(image) for image in stale]))
         for image in filter(alias, images):
             await inner.tag_image(normal(image), alias(image))
             self._aliases.add(alias(image))
-        held = await inner.image_ids()
+        held = await _held(inner, images)
         # Different image stores give one image different IDs. Remember the pair as equal.
         self._loaded.update({(instance, image): _ids(image, host, held) for image in images})
 
