@@ -40,7 +40,7 @@ async def a_roll_that_fails_can_stand_still_until_somebody_asks_for_more(bed: Be
     await bed.until(lambda: _is_paused_by_skep(bed, web), True)
     await bed.crash()
     await bed.clock.sleep(3)
-    assert await _is_paused_by_skep(bed, web)
+    await bed.until(lambda: _is_paused_by_skep(bed, web), True)
     assert first <= set(await bed.running(web))
     view = await bed.apply(web, 2, OTHER_IMAGE, **still)
     assert (view.generation, view.paused) == (3, "")

@@ -137,9 +137,10 @@ class Skep:
     def last_event(self) -> int:
         """The number of the newest event: the same as before when nothing was done.
 
-        Events about problems do not count. They are delayed, so they may belong to an earlier test.
+        Observations do not count. They may belong to an earlier test, or tell that a busy manager answered late.
         """
-        acts = (event for event in self.read("events") if event["reason"] not in ("UnderWay", "Resolved"))
+        observations = ("UnderWay", "Resolved", "Unavailable", "Available")
+        acts = (event for event in self.read("events") if event["reason"] not in observations)
         return max((event["seq"] for event in acts), default=0)
 
     def last_words(self) -> str:
