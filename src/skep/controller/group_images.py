@@ -10,14 +10,12 @@ from skep.controller.machine_identity import GROUP_TAG
 from skep.controller.repository import SpecCatalog
 from skep.model.errors import SkepError
 from skep.model.images import alias, is_id, is_of_tag, same_image
+from skep.model.nodes import GROUP_LABEL
 from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
 from skep.model.state import Life, Record
 from skep.planner.messages import UNBUILT_IMAGE, UNLISTED_IMAGE
 from skep.ports import Engine, HoldsImages, Plugins, can
 from skep.store.documents import spec_of
-
-GROUP_LABEL = "skep.group"
-"""The engine label in which the Swarm flavor names a node's group."""
 
 PATIENCE_S = 5.0
 """How long a machine may take to list its images."""

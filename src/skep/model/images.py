@@ -20,7 +20,7 @@ _PLAIN_HOST = re.compile(r"[a-z0-9.-]+(?::[0-9]+)?")
 def normal(image: str) -> str:
     """The form in which engines list an image: `docker.io/library/nginx` becomes `nginx:latest`."""
     image = _HUB_PREFIX.sub("", unaliased(image), count=1)
-    return image if not image or ":" in image.rpartition("/")[2] or _ID.fullmatch(image) else f"{image}:latest"
+    return image if not image or ":" in image.rpartition("/")[2] or is_id(image) else f"{image}:latest"
 
 
 def is_id(image: str) -> bool:
@@ -53,7 +53,7 @@ def registry_host(image: str) -> str:
 def alias(image: str) -> str:
     """A second name that no registry is asked for. Empty for IDs, digests and names that do not fit into a path."""
     host, name = registry_host(image), normal(image)
-    if "@" in name or _ID.fullmatch(name) or not _PLAIN_HOST.fullmatch(host):
+    if "@" in name or is_id(name) or not _PLAIN_HOST.fullmatch(host):
         return ""
     made = f"{ALIAS_PREFIX}{host.replace(':', _PORT)}/{name.removeprefix(f'{host}/')}"
     return made if len(made.rpartition(":")[0]) <= _NAME_MAX else ""

@@ -10,6 +10,9 @@ from enum import StrEnum
 from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 
+GROUP_LABEL = "skep.group"
+"""Engine label in which the Swarm flavor names a node's group."""
+
 DRAIN_LABEL = "skep.drain"
 """Node label that holds a `Drain` as JSON."""
 

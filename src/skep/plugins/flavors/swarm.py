@@ -12,13 +12,13 @@ from skep.model.engine import JoinTokens, Node
 from skep.model.errors import NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
+from skep.model.nodes import GROUP_LABEL
 from skep.model.spec import Allocation
 from skep.model.state import ClusterState, Health, Life, Role
 from skep.plugins.flavors.swarm_host import HostCluster
 from skep.plugins.flavors.swarm_nodes import (
     ASSOCIATION,
     CLUSTER_TAG,
-    GROUP_LABEL,
     LOGICAL_ID_LABEL,
     MANAGERS,
     REPORT_S,

@@ -12,7 +12,7 @@ from random import Random
 from skep.model.engine import Node
 from skep.model.errors import NotReadyError, RejectedError, UnavailableError
 from skep.model.machine import InstanceDescription, MemberHealth
-from skep.model.nodes import summary_of
+from skep.model.nodes import GROUP_LABEL, summary_of
 from skep.model.state import Health, Life, Phase, Role
 from skep.node_drain import NodeDrain
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
@@ -24,7 +24,6 @@ ASSOCIATION = "swarm-association-id"
 """Machine tag and engine label that link a machine to its node, as in InfraKit."""
 
 CLUSTER_TAG = "swarm-id"
-GROUP_LABEL = "skep.group"
 LOGICAL_ID_LABEL = "skep.logical-id"
 STRAY = "node:"
 """ID prefix for a node without a machine. The node's ID follows."""
@@ -55,7 +54,6 @@ class NodeIndex:
     """Finds the nodes of many machines without comparing each machine with each node."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
-        self.nodes = nodes
         self._by_name: defaultdict[str | None, list[Node]] = defaultdict(list)
         for node in nodes:
             names = (f"{STRAY}{node.id}", node.engine_labels.get(ASSOCIATION), node.addr, node.hostname, _address(node))
