@@ -40,6 +40,10 @@ def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[st
     return [image for image, name in names.items() if name in host and machine.get(name) != host[name]]
 
 
+def _absent(images: Sequence[str], host: Mapping[str, str]) -> list[str]:
+    return [image for image in images if normal(image) not in host]
+
+
 async def _held(engine: Engine, images: Sequence[str]) -> Mapping[str, str]:
     """Return the engine's image IDs by tag. IDs among `images` map to themselves, if the engine has them."""
     builds = {image: image for image in images if is_id(image) and await engine.image(image)}
@@ -330,13 +334,13 @@ class DockerInstances:
         return [image for image in different if self._loaded.get((instance, image)) != _ids(image, host, held)]
 
     async def absent_images(self, images: Sequence[str]) -> Sequence[str]:
-        host = await _held(self._engine, images)
-        return [image for image in images if normal(image) not in host]
+        return _absent(images, await _held(self._engine, images))
 
     async def load_images(self, instance: str, images: Sequence[str]) -> None:
-        if absent := await self.absent_images(images):
+        host = await _held(self._engine, images)
+        if absent := _absent(images, host):
             raise RejectedError(f"this host's engine has no image {', '.join(absent)}: pull or build it there first")
-        host, inner = await _held(self._engine, images), self._endpoints.inner(instance)
+        inner = self._endpoints.inner(instance)
         if stale := self._stale(instance, images, host, await _held(inner, images)):
             await inner.load_images(self._engine.save_images([normal(image) for image in stale]))
         for image in filter(alias, images):
