@@ -50,6 +50,11 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
 @pytest.fixture(scope="module")
 def over_tls(tmp_path_factory: pytest.TempPathFactory) -> Iterator[TlsRunning]:
     with tls_running(LateFront(), tmp_path_factory.mktemp("tls"), look_every_s=60.0) as server:
+        ann = server.authority.issue(Subject("ann"))
+        with requests.Session() as session:  # the first request starts the controller, which /readyz would not
+            session.trust_env = False
+            url = f"https://127.0.0.1:{server.port}/v1/status"
+            session.get(url, cert=(ann.cert, ann.key), verify=str(server.authority.ca)).raise_for_status()
         yield server
 
 
