@@ -28,6 +28,7 @@ from skep.model.engine import (
 )
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
 from skep.model.json import JsonObject, RawJson
+from skep.model.leadership import Lease
 from skep.model.logs import LogLine, LogOptions
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth, Membership
 from skep.model.spec import Allocation
@@ -83,6 +84,19 @@ class Store(Protocol):
         """Delete, with the checks of `put`. A missing key is no error unless a version is given."""
 
     async def close(self) -> None: ...
+
+
+class SharedStore(Store, Protocol):
+    """A store that several servers open at once. Writes and `refresh` are linearizable.
+
+    `get` and `list` read a local copy. It contains this server's writes, and all others up to its last call.
+    """
+
+    async def refresh(self) -> Lease:
+        """Update the local copy with every write that returned before this call, and return the lease."""
+
+    async def replace_lease(self, seen: Lease, lease: Lease) -> None:
+        """Compare-and-set. Raises ConflictError unless the lease is still `seen`. Also updates the local copy."""
 
 
 # --- Engines

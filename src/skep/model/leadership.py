@@ -1,0 +1,50 @@
+"""The lease that lets one of several servers act, and the view of it that clients get."""
+
+from typing import Literal
+
+from skep.model.dataclass import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """A server. Other servers reach it at `address`, as HOST:PORT. `process` differs after every start."""
+
+    name: str
+    address: str = ""
+    process: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Lease:
+    """The right to act during one term. It has no expiry date, so the servers' clocks need not agree.
+
+    It expires for a server that has seen the same `term` and `renewals` for `duration_s`.
+    `holder`: None if the lease is free.
+    `heir`: the process that has asked to lead next.
+    """
+
+    term: int = 0
+    holder: Candidate | None = None
+    duration_s: float = 0.0
+    renewals: int = 0
+    heir: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class LeaderView:
+    """The leadership, as the responding `server` sees it.
+
+    `leader`, `address`: the name and peer address of the lease's holder. Empty if the lease is free or has expired.
+    `store`: the store's location, without credentials.
+    `store_age_s`: seconds since the store last responded, or None if it never has.
+    `store_error`: the error of the last call to the store, or empty.
+    """
+
+    server: str
+    role: Literal["leader", "follower"]
+    leader: str
+    address: str
+    term: int
+    store: str
+    store_age_s: float | None = 0.0
+    store_error: str = ""
