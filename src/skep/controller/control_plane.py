@@ -54,6 +54,7 @@ from skep.controller.workloads import WorkloadBackend
 from skep.model.dataclass import dataclass
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult
+from skep.model.leadership import Host
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.plan import NoteKind
@@ -99,6 +100,7 @@ class Options:
     burst: concurrent creates or destroys in a group whose machines run elsewhere and join no Swarm (W8).
     classic_age_s: maximum age of a classic Swarm manager's cache.
     own_machine: logical ID of the machine that skep runs on.
+    host: this server, if it shares its store with others.
     overview: keep the overview up to date, and record its problems as events.
     """
 
@@ -112,6 +114,7 @@ class Options:
     burst: int = BURST_MAX
     classic_age_s: float = CLASSIC_AGE_S
     own_machine: str = ""
+    host: Host | None = None
     overview: bool = True
     limits: Limits = field(default_factory=Limits)
 

@@ -15,6 +15,14 @@ class Candidate:
 
 
 @dataclass(frozen=True, slots=True)
+class Host:
+    """A server's state directory, with the machines that only this server reaches. `name` is the server's name."""
+
+    id: str
+    name: str
+
+
+@dataclass(frozen=True, slots=True)
 class Lease:
     """The right to act during one term. It has no expiry date, so the servers' clocks need not agree.
 

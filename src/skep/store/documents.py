@@ -4,7 +4,7 @@ The planner uses monotonic time. Its times are stored as wall time and converted
 """
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import lru_cache
@@ -15,6 +15,7 @@ import msgspec
 
 from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
+from skep.model.leadership import Host
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
@@ -155,6 +156,20 @@ def adopted_path(key: Key) -> str:
     return f"adopted/{key}"
 
 
+def home_path(key: Key) -> str:
+    """The store path of a group's `Host`. It matters only if the group's machines live on one host."""
+    return f"home/{key}"
+
+
+def homes_of_copied_groups(paths: Collection[str], host: Host) -> dict[str, bytes]:
+    """The documents to add to a copy of `host`'s SQLite store, which has these paths.
+
+    A group keeps a home that it already has: such a store is a copy of a shared one, and no server has run on it.
+    """
+    groups = (Key.parse(path.removeprefix("spec/")) for path in paths if path.startswith(f"spec/{Kind.GROUP}/"))
+    return {home_path(key): encode(host) for key in groups if home_path(key) not in paths}
+
+
 def cluster_path(name: str) -> str:
     """The store path of a cluster's state."""
     return f"cluster/{name}"
@@ -175,7 +190,7 @@ def event_path(seq: int) -> str:
     return f"event/{seq:020d}"
 
 
-def encode(document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems) -> bytes:
+def encode(document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems | Host) -> bytes:
     """The bytes that `decode` reads."""
     return _encode(document)
 

@@ -17,6 +17,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
+from skep.files import lock_folder, write_atomically
 from skep.logs import log
 from skep.model.errors import ConflictError, RefusedError, UnavailableError
 from skep.ports import Store
@@ -29,8 +30,10 @@ OTHERS_WRITE = 0o022
 _WEB = ("web-key.json", "web-open.html")
 """The secret of the web page's keys, and the link that `skep open` passes to a browser."""
 
+HOST_FILE = "host-id"
+
 OURS = frozenset(
-    {"certs", "engine", "instances", "lock", "m", "secret.key", "skep.log", "skep.sock", "skep.toml", *_WEB}
+    {HOST_FILE, "certs", "engine", "instances", "lock", "m", "secret.key", "skep.log", "skep.sock", "skep.toml", *_WEB}
 )
 """The entries of a dedicated state directory, besides the store and temporary files."""
 
@@ -159,6 +162,21 @@ def _describe(text: bytes) -> str:
         return f"process {held['pid']}, since {since:%Y-%m-%d %H:%M:%S} UTC"
     except (ValueError, KeyError, TypeError):  # the holder is between locking and writing
         return "another process"
+
+
+# --- The host's ID
+
+
+def host_id(folder: Path) -> str:
+    """The random ID of this state directory, created on first use. Raises UnavailableError for I/O errors."""
+    path = folder / HOST_FILE
+    try:
+        with lock_folder(folder):
+            if not path.exists() or not path.read_bytes().strip():
+                write_atomically(path, f"{secrets.token_hex(16)}\n".encode(), sync=True)
+            return path.read_text(errors="replace").strip()
+    except OSError as error:
+        raise UnavailableError(f"cannot use {path}: {error.strerror}") from error
 
 
 # --- Keyed hashes
