@@ -9,6 +9,7 @@ import os
 import random
 import resource
 import signal
+import socket
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
@@ -39,6 +40,7 @@ from skep.infrakit.remote_plugins import PluginFolder
 from skep.logs import Line, configure, log
 from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
+from skep.model.leadership import LeaderView
 from skep.model.state import Limits
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins import builtin
@@ -79,6 +81,10 @@ class Daemon(ControlPlane):
     def info(self) -> Info:
         endpoint = "" if isinstance(self._own, NotFoundError) else self._own.engine.endpoint
         return Info(self._settings.controller, __version__, endpoint, str(self._settings.state_dir), os.getpid())
+
+    def leader_view(self) -> LeaderView:
+        name, store = socket.gethostname(), str(self._settings.state_dir / "skep.db")
+        return LeaderView(name, "leader", name, "", self._require_records().term, store)
 
     async def build_image(self, which: Literal["node", "example"]) -> str:
         if isinstance(self._own, NotFoundError):

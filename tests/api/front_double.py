@@ -10,6 +10,7 @@ from skep.api.control_plane_api import ImageName, Info, LogStream
 from skep.controller.overview.feed import Feed
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
+from skep.model.leadership import LeaderView
 from skep.model.logs import LogOptions
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
@@ -92,6 +93,8 @@ STACK = replace(
 
 NODE = NodeView("n1", "worker-1", "managers", "10.20.0.2", "worker", "ready", "active", group="workers", machine="m1")
 
+ALONE = LeaderView("host-1", "leader", "host-1", "", 1, "/var/lib/skep/skep.db")
+
 PAUSED = Condition(
     ConditionType.PROGRESSING, False, "RevisionFailed", "the cluster rolled the update back", 1_795_329_000.0
 )
@@ -128,6 +131,9 @@ class FrontDouble:
 
     def info(self) -> Info:
         return Info("default", "0.1.0", "unix:///var/run/docker.sock", "/var/lib/skep", 4711)
+
+    def leader_view(self) -> LeaderView:
+        return ALONE
 
     def is_ready(self) -> bool:
         return self.ready

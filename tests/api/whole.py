@@ -7,7 +7,9 @@ from typing import Any
 from skep.api.control_plane_api import ImageName, Info
 from skep.controller.control_plane import ControlPlane
 from skep.model.engine import StaticCluster
+from skep.model.leadership import LeaderView
 from skep.specs.parse import SourceFile
+from tests.api.front_double import ALONE
 from tests.sim.controller import Life, Simulation, managers, texts, workload
 from tests.sim.loop import SimClock
 from tests.sim.world import World
@@ -38,6 +40,9 @@ class WholeFront:
 
     def info(self) -> Info:
         return Info("skep", "0.1.0", "", "/var/lib/skep", 1)
+
+    def leader_view(self) -> LeaderView:
+        return ALONE
 
     async def build_image(self, which: ImageName) -> str:
         return f"skep/{which}:1"

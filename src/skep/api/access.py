@@ -119,6 +119,7 @@ VIEWER_ROUTES = (
     "GET /status",
     "GET /v1/openapi.json",
     "GET /v1/session",
+    "GET /v1/leader",
     "GET /v1/status",
     "GET /v1/overview",
     "GET /v1/overview/stream",

@@ -9,6 +9,7 @@ from fastapi import Request
 from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult
+from skep.model.leadership import LeaderView
 from skep.model.logs import LogBatch, LogOptions, LogSource
 from skep.model.overview import Overview, ProblemView
 from skep.model.spec import Key, Kind
@@ -69,6 +70,9 @@ class ControlPlaneApi(Protocol):
     """
 
     def info(self) -> Info: ...
+
+    def leader_view(self) -> LeaderView:
+        """The view of a server that has its store to itself. Servers that share a store ask their `Leadership`."""
 
     def is_ready(self) -> bool:
         """Whether this process is the active controller, which holds the current term."""

@@ -14,6 +14,7 @@ from skep.api.application import Application
 from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, who
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, json_line, problems
 from skep.api.file_parser import FileParser
+from skep.api.leadership import Leadership
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.schemas import answer, json_array
 from skep.api.server import BodyLimit
@@ -164,7 +165,7 @@ class Image:
     image: str
 
 
-def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
+def create_api(front: ControlPlaneApi, web: WebServer | None = None, leadership: Leadership | None = None) -> FastAPI:
     """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
     app = Application(
         title="skep",
@@ -177,12 +178,13 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
     )
     app.add_middleware(BodyLimit)
     install(app)
-    routers = _Routers(app, front, web)
+    routers = _Routers(app, front, web, leadership)
     app.include_lazily("", lambda: [health_router(front), state_manager_router(front, routers.parser)])
     app.include_lazily("/metrics", routers.metrics)
     app.include_lazily("/v1", routers.others)
     app.include_lazily("/v1/status", lambda: [_status_router(front, routers.listing)])
     app.include_lazily("/v1/images", lambda: [_images_router(front)])
+    app.include_lazily("/v1/leader", routers.leader)
     app.include_lazily("/v1/overview", routers.overview)
     app.include_lazily("/v1/events", routers.events)
     app.include_lazily("/v1/clusters", routers.clusters)
@@ -197,8 +199,10 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None) -> FastAPI:
 class _Routers:
     """Imports and builds the routers of each prefix."""
 
-    def __init__(self, app: FastAPI, front: ControlPlaneApi, web: WebServer | None) -> None:
-        self._app, self._front, self._web = app, front, web
+    def __init__(
+        self, app: FastAPI, front: ControlPlaneApi, web: WebServer | None, leadership: Leadership | None
+    ) -> None:
+        self._app, self._front, self._web, self._leadership = app, front, web, leadership
         self.parser, self.listing = FileParser(), Listing()
 
     def others(self) -> list[APIRouter]:
@@ -212,6 +216,11 @@ class _Routers:
         from skep.api.metrics import metrics_router
 
         return [metrics_router(self._front)]
+
+    def leader(self) -> list[APIRouter]:
+        from skep.api.leader_routes import leader_router
+
+        return [leader_router(self._front, self._leadership)]
 
     def overview(self) -> list[APIRouter]:
         from skep.api.overview import overview_router

@@ -199,6 +199,17 @@ export interface KeyView {
   stack: string;
 }
 
+export interface LeaderView {
+  server: string;
+  role: "leader" | "follower";
+  leader: string;
+  address: string;
+  term: number;
+  store: string;
+  storeAgeSeconds: number | null;
+  storeError: string;
+}
+
 export interface Link {
   url: string;
   role: "admin" | "viewer";
