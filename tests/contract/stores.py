@@ -1,32 +1,51 @@
-"""The stores that the contract is run on. A new one joins by a line in STORES."""
+"""The stores that the contract runs on. To add one, add a line to STORES, and import its fixtures in test_store.py."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
-from pathlib import Path
+
+import pytest
 
 from skep.ports import Store
 from skep.store.memory import MemoryStore
+from skep.store.replicated import ReplicatedStore
 from skep.store.sqlite import SqliteStore
+from tests.fakes.store_driver import FakeReplicas
+
+Connect = Callable[[], Store]
+"""Returns a new handle on the same store at every call. It is called in the test's event loop."""
 
 
 @dataclass(frozen=True)
 class StoreKind:
-    """`open` gives the store that lives in a folder; a durable one finds there what the last one wrote."""
+    """`create` prepares an empty store for one test. It runs outside the event loop, and may request any fixture.
+
+    `durable`: a new handle finds the writes of a closed one. `shared`: the handles implement ports.SharedStore.
+    """
 
     name: str
-    open: Callable[[Path], Awaitable[Store]]
-    durable: bool
+    create: Callable[[pytest.FixtureRequest], Connect]
+    durable: bool = True
+    shared: bool = True
+    marks: tuple[pytest.MarkDecorator, ...] = ()
 
 
-async def _open_memory(folder: Path) -> Store:
-    return MemoryStore()
+def _sqlite(request: pytest.FixtureRequest) -> Connect:
+    path = request.getfixturevalue("tmp_path") / "state" / "state.db"
+    return lambda: SqliteStore(path)
 
 
-async def _open_sqlite(folder: Path) -> Store:
-    return SqliteStore(folder / "state" / "state.db")
+def _replicated(request: pytest.FixtureRequest) -> Connect:
+    replicas = FakeReplicas()
+    return lambda: ReplicatedStore(replicas.driver())
 
 
 STORES = (
-    StoreKind("memory", _open_memory, durable=False),
-    StoreKind("sqlite", _open_sqlite, durable=True),
+    StoreKind("memory", lambda request: MemoryStore, durable=False, shared=False),
+    StoreKind("sqlite", _sqlite, shared=False),
+    StoreKind("replicated", _replicated),
 )
+
+
+def kinds(wanted: Callable[[StoreKind], bool] = lambda kind: True) -> list[object]:
+    """The wanted kinds as parameters of a test."""
+    return [pytest.param(kind, id=kind.name, marks=kind.marks) for kind in STORES if wanted(kind)]
