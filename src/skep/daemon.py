@@ -301,14 +301,16 @@ async def _docker_instances(
     if isinstance(own, NotFoundError):
         return UnavailableInstances(str(own), out_of_sight=True)
     try:
-        await check_for_machines(own.engine)
+        cgroups = (await check_for_machines(own.engine)).cgroup_version
     except RefusedError as error:
         return UnavailableInstances(str(error))
 
     async def node_image() -> str:
         return await own.images.ensure(settings.node_image)
 
-    instances = DockerInstances(own.engine, engines, settings.controller, settings.state_dir, node_image, SystemClock())
+    instances = DockerInstances(
+        own.engine, engines, settings.controller, settings.state_dir, node_image, SystemClock(), cgroup_version=cgroups
+    )
     check_alone(settings.controller, await instances.other_state_dirs())
     return instances
 

@@ -41,8 +41,10 @@ class EngineOf:
     endpoint: str = "unix:///x"
     version: str = INFO.version
     is_silent: bool = False
+    is_looking_up: bool = False
 
     async def info(self) -> EngineInfo:
+        assert not self.is_looking_up, "the engine would block this call until its look-up has timed out"
         return replace(INFO, version=self.version)
 
     async def image_ids(self) -> Mapping[str, str]:
@@ -53,6 +55,7 @@ class EngineOf:
 
     async def resolve_digest(self, image: str) -> str | None:
         if self.is_silent:
+            self.is_looking_up = True
             await asyncio.Event().wait()
         return f"{image}@sha256:9" if image in self.registry else None
 

@@ -186,6 +186,7 @@ class NodeImages:
         self._pull_timeout_s = pull_timeout_s
         self._lock = asyncio.Lock()
         self._pull_failed = False
+        self._built = ""
 
     async def ensure(self, wanted: str = "") -> str:
         """Makes an image available and returns its name: `wanted`, else the registry's, else a local build.
@@ -198,7 +199,9 @@ class NodeImages:
             held = await self._engine.image_ids()
             if REGISTRY_IMAGE in held:
                 return REGISTRY_IMAGE
-            name = built_name((await self._engine.info()).version)
+            if self._built in held:  # GET /info would wait for the registry's look-up, which may still be running
+                return self._built
+            name = self._built = built_name((await self._engine.info()).version)
             if name in held or await self._built_first(name):
                 return name
             if await self._pulled():

@@ -25,7 +25,7 @@ from skep.docker.tls import RenewingContext, hung_up_fault, tls_context, tls_fau
 from skep.docker.tunnels import ALIVE_INTERVAL_S, ExecConnector, SshConnector, TunnelConnector, split_exec_endpoint
 from skep.docker.tunnels import SCHEME as EXEC
 from skep.model.dataclass import dataclass
-from skep.model.engine import TlsFiles
+from skep.model.engine import EngineInfo, TlsFiles
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.ports import Engine
 from skep.specs.endpoints import endpoint_fault, ssh_target, without_password
@@ -340,7 +340,7 @@ def _current_context(config: Path) -> str:
         ) from error
 
 
-async def check_for_machines(engine: Engine) -> None:
+async def check_for_machines(engine: Engine) -> EngineInfo:
     """Raises RefusedError unless the engine can run machines, which need sockets in this host's directories."""
     if not is_local(engine.endpoint):
         raise RefusedError(
@@ -353,6 +353,7 @@ async def check_for_machines(engine: Engine) -> None:
             f"cannot create machines on Docker Desktop ({engine.endpoint}): its engine runs in a VM that does not "
             "share this host's sockets; use a Docker Engine on Linux"
         )
+    return info
 
 
 def is_local(endpoint: str) -> bool:

@@ -54,13 +54,15 @@ async def _instances(stack: AsyncExitStack, folder: Path, host: str, controller:
     engines = ProgramEngines({endpoint: tls} if tls else {})
     stack.push_async_callback(engines.close)
     engine = engines.engine(endpoint)
-    await check_for_machines(engine)
+    cgroups = (await check_for_machines(engine)).cgroup_version
     images = NodeImages(engine, PULL_TIMEOUT_S)
 
     async def node_image() -> str:
         return await images.ensure(image)
 
-    instances = DockerInstances(engine, engines, controller, folder, node_image, clock, lenient=True)
+    instances = DockerInstances(
+        engine, engines, controller, folder, node_image, clock, lenient=True, cgroup_version=cgroups
+    )
     check_alone(controller, await instances.other_state_dirs())
     return instances
 

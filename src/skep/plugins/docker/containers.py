@@ -349,6 +349,7 @@ class Containers:
         state_dir: Path,
         clock: Clock,
         endpoints: EngineEndpoints,
+        cgroup_version: str = "",
     ) -> None:
         self._engine = engine
         self._engines = engines
@@ -357,7 +358,7 @@ class Containers:
         self._clock = clock
         self._endpoints = endpoints
         self._privileged: bool | None = None
-        self._cgroup_version = ""
+        self._cgroup_version = cgroup_version
         self._probe_lock = asyncio.Lock()
 
     async def all(self) -> dict[str, Container]:

@@ -90,11 +90,13 @@ class DockerInstances:
         routes: Callable[[], Sequence[Route]] = host_routes,
         *,
         lenient: bool = False,
+        cgroup_version: str = "",
     ) -> None:
         """`engine` is the host's engine. `node_image` returns the default machine image, building it if needed.
 
         Machine folders are in `state_dir`/m. Subnets must not overlap the host's `routes`. `lenient` ignores unknown
-        properties, as InfraKit does.
+        properties, as InfraKit does. `cgroup_version` saves a GET /info, which Engine 20.10 blocks for 10 s while its
+        look-up of a registry gets no answer.
         """
         self._lenient = lenient
         self._engine = engine
@@ -104,7 +106,7 @@ class DockerInstances:
         self._clock = clock
         self._networks = Networks(engine, controller, routes)
         self._endpoints = EngineEndpoints(engine, engines, state_dir, clock)
-        self._containers = Containers(engine, engines, controller, state_dir, clock, self._endpoints)
+        self._containers = Containers(engine, engines, controller, state_dir, clock, self._endpoints, cgroup_version)
         self._booting: set[str] = set()
         self._loaded: dict[tuple[str, str], tuple[str, str]] = {}
         self._aliases: set[str] = set()
