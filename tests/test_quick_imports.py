@@ -11,7 +11,8 @@ import gc, os
 from skep.quick_imports import quick_imports
 with quick_imports():
     pass
-import pydantic, rich
+import fastapi, pydantic, rich
+assert fastapi.FastAPI().openapi()["paths"] == {}
 print(os.environ.get("SSL_CERT_FILE"), gc.isenabled(), pydantic.BaseModel.model_config)
 """
 

@@ -44,9 +44,13 @@ def _import_fastapi() -> None:
     """
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "1")
     sys.modules.setdefault("pydantic.v1", None)  # type: ignore[arg-type]
-    defaults = import_module("pydantic").BaseModel.model_config
-    defaults["defer_build"] = True
+    model = import_module("pydantic").BaseModel
+    rebuild = vars(model)["model_rebuild"]
+    # FastAPI's own calls have no options. pydantic's, at the first use of a model, do.
+    model.model_rebuild = classmethod(lambda cls, **options: rebuild.__func__(cls, **options) if options else None)
+    model.model_config["defer_build"] = True
     try:
         import_module("fastapi")
     finally:
-        del defaults["defer_build"]
+        del model.model_config["defer_build"]
+        model.model_rebuild = rebuild

@@ -105,12 +105,11 @@ class StatusBody(BaseModel):
     current_count: int
 
 
-def state_manager_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
-    """POST /submit and GET /status."""
-    router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
+def _submit_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
+    router = APIRouter(tags=["reference"])
 
     @router.post(
-        "/submit",
+        "",
         operation_id="submit",
         response_model=answer(ChangeView),
         responses={**COMMON_ERRORS, **problems(409, 502), 201: {"model": answer(ChangeView), "description": "Created"}},
@@ -128,7 +127,13 @@ def state_manager_router(front: ControlPlaneApi, reading: FileParser) -> APIRout
         response.status_code = 201 if change.change == "created" else 200
         return change
 
-    @router.get("/status", operation_id="reference_status", response_model=list[StatusBody], responses=COMMON_ERRORS)
+    return router
+
+
+def _reference_status_router(front: ControlPlaneApi) -> APIRouter:
+    router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
+
+    @router.get("", operation_id="reference_status", response_model=list[StatusBody], responses=COMMON_ERRORS)
     async def status() -> Response:
         """List all workloads as indented JSON, in the state manager's format."""
         listed = await front.listed(Kind.WORKLOAD)
@@ -179,7 +184,9 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None, leadership:
     app.add_middleware(BodyLimit)
     install(app)
     routers = _Routers(app, front, web, leadership)
-    app.include_lazily("", lambda: [health_router(front), state_manager_router(front, routers.parser)])
+    app.include_lazily("", lambda: [health_router(front)])
+    app.include_lazily("/submit", lambda: [_submit_router(front, routers.parser)])
+    app.include_lazily("/status", lambda: [_reference_status_router(front)])
     app.include_lazily("/metrics", routers.metrics)
     app.include_lazily("/v1", routers.others)
     app.include_lazily("/v1/status", lambda: [_status_router(front, routers.listing)])

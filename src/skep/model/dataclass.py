@@ -42,6 +42,8 @@ class _Method:
         self._owner, self._name = owner, name
 
     def __get__(self, instance: object, owner: type | None = None) -> object:
+        if instance is None and self._name == "__hash__":  # the standard decorator checks this for each default value
+            return lambda one: self.__get__(one)()
         fields = [(field.name, field.type, copy.copy(field)) for field in dataclasses.fields(self._owner)]
         namespace = {"__doc__": "A twin.", "__module__": self._owner.__module__}
         if hasattr(self._owner, "__post_init__"):
