@@ -183,6 +183,9 @@ class Engine(Protocol):
     async def cluster_objects(self, kind: ObjectKind) -> Sequence[ClusterObject]:
         """All objects of a kind. Networks can be listed on any engine, and include its local ones."""
 
+    async def config(self, config: str) -> ClusterObject:
+        """One config, by ID or name."""
+
     async def create_data(self, kind: DataKind, body: JsonObject, content: bytes | None) -> str:
         """Create a config or secret and return its ID. ConflictError if the name is taken."""
 
@@ -430,6 +433,14 @@ class KeepsSpecs(Protocol):
 
     async def spec_of(self, instance: str) -> RawJson | None:
         """The spec in InfraKit's form, without Init, which may hold a join token. None if it cannot be read."""
+
+
+@runtime_checkable
+class StaysOnHost(Protocol):
+    """Instance plugins whose machines or state may be out of other servers' reach."""
+
+    async def stays_on_host(self) -> bool:
+        """Whether they are. NotFoundError if the plugin is not running."""
 
 
 @runtime_checkable

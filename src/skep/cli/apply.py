@@ -67,7 +67,7 @@ def report_changes(
 def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], summed: bool) -> list[str]:
     """Insert the changed fields below each row. Users need to see when an omitted field was reset."""
     header, *told = lines
-    below = [line for row, one in zip(told, changes, strict=True) for line in (row, *details(one))]
+    below = [line for row, one in zip(told, changes, strict=True) for line in (row, *details(one), *_notes(one))]
     has_changes = any(one["change"] != "unchanged" for one in changes)
     is_new = any(one["change"] == "created" and one.get("effects") for one in changes)
     return [
@@ -75,6 +75,10 @@ def _with_details(lines: Sequence[str], changes: Sequence[Mapping[str, Any]], su
         *below,
         *([total(changes) + UNLESS_FOUND * is_new] if summed and has_changes and _needs_total(changes) else []),
     ]
+
+
+def _notes(one: Change) -> list[str]:
+    return [f"{INDENT}Note: {plain(note)}" for note in one.get("notes", ())]
 
 
 def _needs_total(found: Sequence[Change]) -> bool:

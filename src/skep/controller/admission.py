@@ -109,6 +109,14 @@ ReadRecord = Callable[[Key], Awaitable[Record]]
 """Reads a key's record. Raises UnavailableError during startup."""
 
 
+Elsewhere = Callable[[GroupSpec], Awaitable[str]]
+"""Says on which other server a group lives, or returns ""."""
+
+
+async def _here(spec: GroupSpec) -> str:
+    return ""
+
+
 @dataclass(frozen=True, slots=True)
 class PreviousSpec:
     """A group's previous spec. If the group was `freed`, a new spec takes its machines back."""
@@ -135,8 +143,8 @@ class ExistingMachines:
 class MachineLookup:
     """Finds a group's previous spec, and lists its machines through that spec's plugin."""
 
-    def __init__(self, catalog: SpecCatalog, plugins: Plugins, record: ReadRecord) -> None:
-        self._catalog, self._plugins, self._record = catalog, plugins, record
+    def __init__(self, catalog: SpecCatalog, plugins: Plugins, record: ReadRecord, elsewhere: Elsewhere) -> None:
+        self._catalog, self._plugins, self._record, self._elsewhere = catalog, plugins, record, elsewhere
 
     async def before(self, key: Key) -> PreviousSpec | None:
         """Return the previous spec, or None if no usable one is stored."""
@@ -151,6 +159,8 @@ class MachineLookup:
     async def present(self, before: PreviousSpec) -> ExistingMachines:
         """List the machines. Pending creations of a freed group are ignored."""
         making = not before.freed and await self._is_making(before.spec.key)
+        if why := await self._elsewhere(before.spec):
+            return ExistingMachines(making=making, silent=why)
         try:
             plugin = self._plugins.instance(before.spec.instance.plugin)
             return ExistingMachines(await plugin.describe({GROUP_TAG: before.spec.id}), making)
@@ -294,9 +304,10 @@ class SafetyCheck:
         clusters: ClusterRegistry,
         static: StaticClusters,
         record: ReadRecord,
+        elsewhere: Elsewhere = _here,
     ) -> None:
         self._topology, self._static = topology, static
-        self._lookout = MachineLookup(catalog, plugins, record)
+        self._lookout = MachineLookup(catalog, plugins, record, elsewhere)
         finder = SwarmLookup(catalog, topology, clusters, static)
         self._left_behind = OrphanCheck(self._lookout, finder, topology, plugins)
 
@@ -417,9 +428,11 @@ class ClusterKinds:
 class Validator:
     """Validates groups with their plugins, and workloads against Docker's limits."""
 
-    def __init__(self, plugins: Plugins, destinations: ClusterKinds | None = None) -> None:
+    def __init__(
+        self, plugins: Plugins, destinations: ClusterKinds | None = None, elsewhere: Elsewhere = _here
+    ) -> None:
         """Without `destinations`, only the limits common to all cluster kinds are checked."""
-        self._plugins, self._destinations = plugins, destinations
+        self._plugins, self._destinations, self._elsewhere = plugins, destinations, elsewhere
 
     async def check(self, parsed: Sequence[ParsedSpec], before: Sequence[Fault] = ()) -> None:
         """Raise InvalidError with the faults in `before` and those of all specs. A missing plugin is a fault."""
@@ -438,10 +451,13 @@ class Validator:
 
     async def _group(self, parsed: ParsedSpec, spec: GroupSpec) -> list[Fault]:
         """Validate with the flavor, then with the instance plugin, even if the first fails (infrakit-compat.md 1.3)."""
-        return [
+        faults = [
             *await self._ask(parsed, "Properties.Flavor", self._flavor(spec)),
             *await self._ask(parsed, "Properties.Instance", self._instance(spec)),
         ]
+        if faults and (why := await self._elsewhere(spec)):
+            faults.append(self._placed(parsed, Fault(f"the leader checked this with its own plugins, but {why}", "ID")))
+        return faults
 
     async def _flavor(self, spec: GroupSpec) -> None:
         await self._plugins.flavor(spec.flavor.plugin).validate(spec.flavor.properties, spec.allocation)

@@ -33,6 +33,7 @@ class Resolved:
     refusal: a hold that only the user can clear. Dry runs show it too.
     share: the other groups of a group's Swarm.
     discard_canary: removes a service's canary. Called when the workload is held, deleted or freed.
+    before_acting: stores a group's home. A reconcile calls it, and a dry run does not.
     """
 
     desired: Desired
@@ -43,6 +44,7 @@ class Resolved:
     refusal: str = ""
     share: DrainScope = ALONE
     discard_canary: Callable[[], Awaitable[None]] | None = None
+    before_acting: Callable[[], Awaitable[None]] | None = None
 
 
 class Backend(Protocol):

@@ -55,9 +55,14 @@ NO_SWARM = {
 
 Formers = Callable[[], Awaitable[Collection[str]]]
 JoinedBy = Callable[[str], str]
+Elsewhere = Callable[[str], Awaitable[str]]
 
 
 def _nothing(group: str) -> str:
+    return ""
+
+
+async def _here(cluster: str) -> str:
     return ""
 
 
@@ -74,6 +79,8 @@ class ClusterRegistry:
         self._term: int | None = None
         self._formers: Formers = _nobody
         self._joined_by: JoinedBy = _nothing
+        self.elsewhere: Elsewhere = _here
+        """Says on which other server a cluster's managers live, or returns ""."""
         self._standing: set[str] = set()
 
     def attach(self, formers: Formers, joined_by: JoinedBy = _nothing) -> None:
@@ -113,7 +120,9 @@ class ClusterRegistry:
         if stored is not None:
             return decode(ClusterState, stored.value)
         names = await self.names()
-        raise NotReadyError(unplaced(name, names) or f"cluster {name} has no managers yet")
+        raise NotReadyError(
+            unplaced(name, names) or await self.elsewhere(name) or f"cluster {name} has no managers yet"
+        )
 
     def joined_by(self, group: str) -> str:
         return self._joined_by(group)
@@ -127,6 +136,8 @@ class ClusterRegistry:
     async def manager(self, name: str) -> Engine:
         """Ask all known managers at once and take the first that has a quorum; the last good one is asked first."""
         state = await self.state(name)
+        if not self._static.has(state.name) and (why := await self.elsewhere(state.name)):
+            raise NotReadyError(why)
         if not state.id and not self._static.has(state.name):
             raise NotReadyError(_why_unknown(state))
         last, asked_s = self._last_good.get(state.name, ("", 0.0))

@@ -25,6 +25,7 @@ from skep.controller.drain_queue import DrainQueue
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
 from skep.controller.exec_sessions import ExecSessions
+from skep.controller.group_homes import GroupHomes
 from skep.controller.group_images import GroupImages
 from skep.controller.group_readiness import GroupReadiness, KeyState
 from skep.controller.history_views import history_view
@@ -152,8 +153,10 @@ class ControlPlane:
         self._topology = Topology(world.plugins, world.clusters.standing, self._made_in)
         self._catalog = SpecCatalog(world.store, options.history)
         self._event_log = EventLog(world.store, world.clock, options.events_kept)
+        self._homes = homes = GroupHomes(world.store, world.plugins, options.host, self._catalog, self._topology)
+        world.clusters.elsewhere = homes.of_cluster
         self._safety = SafetyCheck(
-            self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record
+            self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record, homes.elsewhere
         )
         self._effects = EffectPredictor(self._topology, self._seen, self._record)
         drivers = ObjectDrivers(world.clusters, world.static)
@@ -161,7 +164,7 @@ class ControlPlane:
         self._commands = Commands(
             self._catalog,
             self._topology,
-            Validator(world.plugins, ClusterKinds(self._catalog, self._topology, world.static)),
+            Validator(world.plugins, ClusterKinds(self._catalog, self._topology, world.static), homes.elsewhere),
             self._event_log,
             world.clock,
             lambda: f"{world.rng.getrandbits(64):016x}",
@@ -210,6 +213,7 @@ class ControlPlane:
         await self._check_cluster_names()
         term = await self._world.store.acquire(holder)
         await self._world.clusters.begin(term)
+        await self._homes.begin()
         await self._event_log.load()
         self._exec.end_interrupted()
         records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
@@ -293,6 +297,7 @@ class ControlPlane:
                 self._topology,
                 world.plugins,
                 world.clusters,
+                self._homes,
                 world.clock,
                 options.limits,
                 options.drain_wait_s,
@@ -362,14 +367,14 @@ class ControlPlane:
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
     ) -> tuple[ChangeView, ...]:
         """Store the specs. The next reconcile flushes the events, so the caller waits for only one disk write."""
-        return await self._repair_records(await self._commands.apply(files, who, options))
+        return await self._after_changes(await self._commands.apply(files, who, options))
 
-    async def _repair_records(self, changes: tuple[ChangeView, ...]) -> tuple[ChangeView, ...]:
-        """Reset unreadable records of the changed objects. Such a record blocks its object until the next change."""
+    async def _after_changes(self, changes: tuple[ChangeView, ...]) -> tuple[ChangeView, ...]:
+        """Reset unreadable records, which block their objects until the next change. Say where groups live."""
         for change in changes:
             if self._records is not None and change.change != "unchanged":
                 await self._records.mend(Key.parse(change.key))
-        return changes
+        return tuple([await self._homes.noted(change) for change in changes])
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make, without storing anything."""
@@ -383,6 +388,7 @@ class ControlPlane:
             await self._stack_requests().plan(surveys[spec.key], options) if spec.key in surveys else next(others)
             for spec in specs
         ]
+        plans = [await self._homes.planned(plan, spec) for plan, spec in zip(plans, specs, strict=True)]
         return tuple(
             with_origin(plan, one, existing.get(one.spec.key)) for plan, one in zip(plans, parsed, strict=True)
         )
@@ -433,7 +439,7 @@ class ControlPlane:
         why: str = "",
         if_generation: int | None = None,
     ) -> tuple[ChangeView, ...]:
-        return await self._repair_records(await self._commands.delete(files, who, cascade, why, if_generation))
+        return await self._after_changes(await self._commands.delete(files, who, cascade, why, if_generation))
 
     async def remove(
         self,
@@ -445,7 +451,7 @@ class ControlPlane:
         why: str = "",
         if_generation: int | None = None,
     ) -> tuple[ChangeView, ...]:
-        return await self._repair_records(
+        return await self._after_changes(
             await self._commands.remove(key, who, cascade, again=again, why=why, if_generation=if_generation)
         )
 
@@ -462,7 +468,10 @@ class ControlPlane:
         await self._event_log.flush()
 
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
+        abandoned = await self._homes.formed_elsewhere(key)
         change = await self._commands.free(key, who, why, if_generation)
+        if abandoned:  # its managers are out of reach, so the group must be able to form a new Swarm
+            await self._world.clusters.forget(abandoned)
         if self._records is not None:
             await self._records.let_go(key)
             if key.kind is Kind.STACK:
@@ -471,13 +480,13 @@ class ControlPlane:
         return change
 
     async def retry(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
-        return (await self._repair_records((await self._commands.retry(key, who, why, if_generation),)))[0]
+        return (await self._after_changes((await self._commands.retry(key, who, why, if_generation),)))[0]
 
     async def scale(
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
         await self._refuse_scaling_if_taken_over(key)
-        return await self._commands.scale(key, count, who, why, if_generation)
+        return await self._homes.noted(await self._commands.scale(key, count, who, why, if_generation))
 
     async def _refuse_scaling_if_taken_over(self, key: Key) -> None:
         document = await self._catalog.get(key)

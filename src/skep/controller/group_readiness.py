@@ -16,6 +16,7 @@ from skep.model.images import same_image
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record
+from skep.planner.messages import LIVES_ELSEWHERE
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
@@ -103,6 +104,8 @@ class GroupReadiness:
     async def _is_moving(self, document: SpecDocument) -> bool:
         """Whether the group is changing machines. Uses spec and ledger, since its reconcile may be running now."""
         standing = await self._standing(document.key)
+        if standing.seen is not None and LIVES_ELSEWHERE in standing.seen.observed.why:
+            return False
         under_way = {e.kind for e in standing.record.ledger.entries}
         if standing.record.settled == document.generation:
             self._idle.pop(document.key, None)

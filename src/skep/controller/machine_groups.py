@@ -5,13 +5,16 @@ import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 from skep.controller import machine_identity
 from skep.controller.admission import SWARM_TAG
 from skep.controller.backend import DrainScope, Resolved
 from skep.controller.clusters import ClusterRegistry, Place, Topology, removed_first, why_astray
+from skep.controller.group_homes import GroupHomes
 from skep.controller.join_tokens import TokenRotation
 from skep.controller.revisions import apply_pause, as_settled
+from skep.controller.workloads import NowhereActuator
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
@@ -256,6 +259,7 @@ class GroupBackend:
         topology: Topology,
         plugins: Plugins,
         clusters: ClusterRegistry,
+        homes: GroupHomes,
         clock: Clock,
         limits: Limits,
         drain_wait_s: float,
@@ -269,18 +273,23 @@ class GroupBackend:
         self._memories: dict[Key, GroupCache] = {}
         self._lapsing: dict[Key, tuple[str, float]] = {}
         self._own, self._pinned_builds = own, pinned_builds
-        self._tokens = TokenRotation(clusters, clock)
+        self._homes, self._tokens = homes, TokenRotation(clusters, clock)
 
     async def resolve(self, document: SpecDocument, record: Record, world: Sequence[SpecDocument]) -> Resolved:
         asked, document = document, as_settled(document)
         places = self._topology.places([document if d.key == document.key else d for d in world])
-        group = self._group(document, places)
+        spec, place = spec_of(document.spec), next(p for p in places if p.key == document.key)
+        if not isinstance(spec, GroupSpec):
+            raise BugError(f"{document.key} holds no group")
+        if why := await self._homes.hold(spec):
+            return _held(document, spec, record, place, why)
+        group = self._group(document, spec, place, places)
         record = await self._joined(group.place, record)
         astray = why_astray(group.place, record, self._topology.names(world))
         lapsed = await self._lapsed(group, record)
         idle = record.settled == asked.generation and not record.ledger.entries
         group = replace(group, joined=bool(record.made_in), astray=astray, lapsed=lapsed, idle=idle)
-        spec, role = group.spec, group.place.role
+        role = place.role
         desired = Desired(
             key=document.key,
             generation=document.generation,
@@ -311,6 +320,7 @@ class GroupBackend:
             poll_s,
             refusal="" if document.removed else astray,
             share=self._share(group, places),
+            before_acting=partial(self._homes.settle, spec),
         )
 
     def _share(self, group: Group, places: Sequence[Place]) -> DrainScope:
@@ -333,11 +343,7 @@ class GroupBackend:
             return self._limits
         return replace(self._limits, parallel=self._burst)
 
-    def _group(self, document: SpecDocument, places: Sequence[Place]) -> Group:
-        spec = spec_of(document.spec)
-        if not isinstance(spec, GroupSpec):
-            raise BugError(f"{document.key} holds no group")
-        place = next(p for p in places if p.key == document.key)
+    def _group(self, document: SpecDocument, spec: GroupSpec, place: Place, places: Sequence[Place]) -> Group:
         managers = [p for p in places if p.cluster == place.cluster and p.role is Role.MANAGER]
         return Group(
             spec,
@@ -408,6 +414,22 @@ class GroupBackend:
         place = next(p for p in self._topology.places(world) if p.key == document.key)
         if place.role is Role.MANAGER:
             await self._clusters.forget(place.cluster)
+
+
+def _held(document: SpecDocument, spec: GroupSpec, record: Record, place: Place, why: str) -> Resolved:
+    """Resolve a group whose machines this server cannot see. Its actions in flight wait for a server that can."""
+    desired = Desired(
+        key=document.key,
+        generation=document.generation,
+        size=0 if document.removed else spec.allocation.count,
+        slots=spec.allocation.logical_ids or None,
+        fingerprint=machine_identity.fingerprint(spec),
+        role=place.role,
+        removed=document.removed,
+        hold=why,
+    )
+    unseen = NowhereActuator(Observed(silent=frozenset({EVERYTHING}), why=why))
+    return Resolved(desired, record, unseen, place.cluster, refusal=why)
 
 
 async def _managers(instance: InstancePlugin, listed: Sequence[InstanceDescription]) -> tuple[ClusterManager, ...]:

@@ -60,6 +60,8 @@ class Recovery:
         if cluster not in names:
             hint = did_you_mean(cluster, names) or f"; known: {', '.join(names) or 'none'}"
             raise NotFoundError(f"there is no cluster {cluster}{hint}")
+        if why := await self._clusters.elsewhere(cluster):
+            raise RefusedError(f"cannot recover cluster {cluster} from this server: {why}")
         try:
             state = await self._clusters.state(cluster)
         except NotReadyError as error:

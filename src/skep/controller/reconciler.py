@@ -322,6 +322,8 @@ class Reconciler:
             return await self._clean_up_freed(key)
         resolved = await self._backend.resolve(document, await self._records.read(key), world)
         desired, record = resolved.desired, resolved.record
+        if resolved.before_acting:
+            await resolved.before_acting()
         before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
         listed = await resolved.actuator.observe(desired)
         if resolved.discard_canary and (desired.hold or desired.removed):

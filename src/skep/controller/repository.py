@@ -46,6 +46,7 @@ from skep.store.documents import (
     encode_record,
     event_path,
     freed_path,
+    home_path,
     is_unknown,
     readable,
     record_path,
@@ -175,6 +176,7 @@ class SpecCatalog:
             revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why, deploy=deploy)
             history = await self.extended_history(before, revision)
             document = replace(document, history=history, owner=owner or (current.owner if current else None))
+            await self._drop_home(key)  # a crash may have left it
             await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0, term=term)
             if stored is None and before is not None:
                 await self._store.delete(freed_path(key))
@@ -182,6 +184,11 @@ class SpecCatalog:
 
     def _lock(self, key: Key) -> asyncio.Lock:
         return self._locks.setdefault(key, asyncio.Lock())
+
+    async def _drop_home(self, key: Key) -> None:
+        """Remove the home of a group that has no spec."""
+        if key.kind is Kind.GROUP and await self._store.get(home_path(key)) and await self.get(key) is None:
+            await self._store.delete(home_path(key))
 
     async def before(self, key: Key) -> SpecDocument | None:
         """Return the key's current document, or the one it had when it was freed."""
@@ -202,6 +209,7 @@ class SpecCatalog:
         except ConflictError:
             return False
         self._decoded.pop(stored.key, None)
+        await self._drop_home(document.key)
         return True
 
     async def mark_removed(
@@ -275,6 +283,7 @@ class SpecCatalog:
         self._decoded.pop(stored.key, None)
         await self._store.delete(freed_path(key))
         await self._store.delete(spec_path(key), version=stored.version)
+        await self._drop_home(key)
         return True
 
     async def _with_identity(self, before: D) -> D:

@@ -469,7 +469,7 @@ class ServiceActuator:
         if workload.gone or (workload.engine is None and not workload.formed):
             return Observed()
         if workload.engine is None:
-            return Observed(silent=frozenset({EVERYTHING}))
+            return Observed(silent=frozenset({EVERYTHING}), why=await self._clusters.elsewhere(workload.cluster))
         try:
             return await self._observe(workload.engine, desired)
         except (UnavailableError, NotFoundError):

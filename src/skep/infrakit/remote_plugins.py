@@ -36,6 +36,9 @@ CHECKED_AT_ONCE = 256
 
 LOGICAL_ID_TAG = "infrakit.logical_id"
 
+ON_ONE_HOST = frozenset({"instance-docker", "instance-file", "instance-terraform", "instance-vagrant"})
+"""These names need no handshake: InfraKit's own programs, and those of earlier releases, do not say that they stay."""
+
 
 class _Remote:
     """One interface of a plugin. `tag` is the parameter that selects a sub-type in later InfraKit versions."""
@@ -78,9 +81,12 @@ class _Remote:
 
 
 class RemoteInstance(_Remote):
-    """Implements ports.InstancePlugin."""
+    """Implements ports.InstancePlugin and StaysOnHost."""
 
     interface = "Instance"
+
+    async def stays_on_host(self) -> bool:
+        return self._peer.client.name in ON_ONE_HOST or await self._peer.stays_on_host()
 
     async def validate(self, properties: RawJson) -> None:
         try:

@@ -176,6 +176,7 @@ class Greeting:
 
     interfaces: Interfaces
     mark: tuple[int, ...]
+    stays_on_host: bool = False
 
 
 class Peer:
@@ -207,6 +208,10 @@ class Peer:
                 self._greeting = None
             raise
 
+    async def stays_on_host(self) -> bool:
+        """Whether the plugin says that its machines live on one host."""
+        return (await self._handshake()).stays_on_host
+
     def _check(self, interfaces: Interfaces, wanted: str) -> None:
         """Ignores the version: later InfraKit versions renumber interfaces but stay compatible."""
         if wanted not in interfaces:
@@ -233,28 +238,30 @@ class Peer:
 
     async def _ask_or_remember(self, mark: tuple[int, ...]) -> Greeting:
         try:
-            return Greeting(await self._ask(), mark)
+            return await self._ask(mark)
         except Exception as error:
             self._failure = error
             raise
 
-    async def _ask(self) -> Interfaces:
+    async def _ask(self, mark: tuple[int, ...]) -> Greeting:
         """Tries the oldest handshake first. Only the latest InfraKit lacks both `Implements` methods."""
         for method in ("Plugin.Implements", "Handshake.Implements"):
-            named = await self._answer(method)
+            named = await self._answer(method, mark)
             if named is not None:
-                objects = await self._answer("Handshake.Hello") if self.kind else None
-                return named if objects is None else objects
-        return await self._answer("Handshake.Hello") or {}
+                objects = await self._answer("Handshake.Hello", mark) if self.kind else None
+                return named if objects is None else Greeting(objects.interfaces, mark, named.stays_on_host)
+        return await self._answer("Handshake.Hello", mark) or Greeting({}, mark)
 
-    async def _answer(self, method: str) -> Interfaces | None:
+    async def _answer(self, method: str, mark: tuple[int, ...]) -> Greeting | None:
         """None if the plugin lacks the method."""
         try:
             answer = await self.client.call(method, rpc_messages.NOTHING)
         except RpcError:
             return None
         try:
-            return _objects(answer) if method.endswith("Hello") else _apis(answer)
+            if method.endswith("Hello"):
+                return Greeting(_objects(answer), mark)
+            return Greeting(_apis(answer), mark, rpc_messages.read_stays_on_host(answer))
         except GoDecodeError as error:
             raise UnavailableError(f"plugin {self.client.name} answered {method} with an invalid result") from error
 

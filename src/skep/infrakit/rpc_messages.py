@@ -68,11 +68,15 @@ class Interface:
         return f"{self.name}/{self.version}"
 
 
-def implements_result(interfaces: Sequence[Interface]) -> RawJson:
-    """The result of both `Implements` methods: `{"APIs":[{"Name":…,"Version":…}]}`."""
-    return object_of(
-        APIs=list_of([object_of(Name=string(one.name), Version=string(one.version)) for one in interfaces])
-    )
+def implements_result(interfaces: Sequence[Interface], *, stays_on_host: bool = False) -> RawJson:
+    """The result of both `Implements` methods: `{"APIs":[{"Name":…,"Version":…}]}`. InfraKit ignores `StaysOnHost`."""
+    apis = list_of([object_of(Name=string(one.name), Version=string(one.version)) for one in interfaces])
+    return object_of(APIs=apis, StaysOnHost=b"true") if stays_on_host else object_of(APIs=apis)
+
+
+def read_stays_on_host(result: RawJson) -> bool:
+    """Whether the result of `Implements` says that the plugin's machines live on one host."""
+    return fields(result, ("StaysOnHost",)).get("StaysOnHost") == b"true"
 
 
 def read_implements(result: RawJson) -> tuple[Interface, ...]:

@@ -23,6 +23,14 @@ class Host:
 
 
 @dataclass(frozen=True, slots=True)
+class Home:
+    """The host of a group's machines. `is_presumed`: it counts only if the plugin's machines do live on one host."""
+
+    host: Host
+    is_presumed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Lease:
     """The right to act during one term. It has no expiry date, so the servers' clocks need not agree.
 

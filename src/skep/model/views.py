@@ -274,7 +274,8 @@ class PlanView:
 class ChangeView:
     """The result of an apply or delete for one object. `changed` summarises the differences, `fields` gives their
     values, and `effects` says how members are affected. `stack` is set for the deploy or rollback of a stack.
-    `rotated` lists the configs and secrets of a freed stack that are deployed under another name than in its files."""
+    `rotated` lists the configs and secrets of a freed stack that are deployed under another name than in its files.
+    `notes` say on which server a group lives."""
 
     key: str
     change: str
@@ -284,6 +285,7 @@ class ChangeView:
     effects: tuple[EffectView, ...] = ()
     stack: StackPlanView | None = None
     rotated: tuple[ObjectPlanView, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

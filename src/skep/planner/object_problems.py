@@ -17,7 +17,7 @@ from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
 from skep.planner.container_spec import OUT_OF_MEMORY
 from skep.planner.members import LASTING_MAX_S
-from skep.planner.messages import LOST_BUILD, NOT_STARTED, UNBUILT_IMAGE, UNLISTED_IMAGE
+from skep.planner.messages import LIVES_ELSEWHERE, LOST_BUILD, NOT_STARTED, UNBUILT_IMAGE, UNLISTED_IMAGE
 
 AT_ONCE, NEVER = 0.0, math.inf
 RETRYING_S = 60.0
@@ -186,6 +186,15 @@ _PULL_ADVICE = {
 }
 """Replaces the advice for ImagePullFailed if its error has this text."""
 
+ELSEWHERE = Rule(
+    AT_ONCE,
+    "its machines live on another server",
+    "Let that server lead.",
+    "skep leader take",
+    "skep continues when that server leads",
+)
+"""Replaces the rule for Held, and the texts of a cluster's outage, if the error says so."""
+
 SIDE_RULES = {
     "Paused": Rule(
         NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
@@ -254,6 +263,8 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
 
 def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
     """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
+    if reason == "Held" and LIVES_ELSEWHERE in stated[reason].message:
+        return ELSEWHERE
     if reason == "ImagePullFailed":
         advice = (advice for text, advice in _PULL_ADVICE.items() if text in stated[reason].message)
         return replace(RULES[reason], advice=next(advice, RULES[reason].advice))

@@ -15,6 +15,7 @@ from skep.model.views import EffectView
 from skep.planner import health, replicas, rollout
 from skep.planner.draft import Draft
 from skep.planner.members import ENDED, LASTING_MAX_S, Census, first_to_go, health_known, is_current, keep_order, take
+from skep.planner.messages import LIVES_ELSEWHERE
 from skep.planner.placement import STREAK_FULL
 
 CONVERGING_S = 1.0
@@ -29,6 +30,8 @@ _LASTING = frozenset({NoteKind.PAUSED, NoteKind.ROLL_REFUSED, NoteKind.REVISION_
 
 def plan(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> Plan:
     """The next actions for an object, given its members and the actions in flight. `now_s` is the ledger's clock."""
+    if EVERYTHING in observed.silent and LIVES_ELSEWHERE in observed.why:
+        return Plan(desired.key, desired.generation, (), (Note(NoteKind.HELD, detail=observed.why),), None)
     if EVERYTHING in observed.silent:
         note = Note(NoteKind.SOURCE_SILENT, detail=observed.why or "the members could not be listed")
         return Plan(desired.key, desired.generation, (), (note,), CONVERGING_S)

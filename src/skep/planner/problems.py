@@ -11,7 +11,9 @@ from skep.model.dataclass import dataclass
 from skep.model.nodes import Drain
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
 from skep.model.state import Life, Role
+from skep.planner.messages import LIVES_ELSEWHERE
 from skep.planner.object_problems import (
+    ELSEWHERE,
     NEVER,
     NO_STEP,
     RETRYING_S,
@@ -170,7 +172,7 @@ def _drain_problem(facts: NodeFacts) -> ProblemView:
 def cluster_problem(cluster: ClusterSummary) -> ProblemView:
     """Describe the outage of a stale cluster."""
     is_swarm = cluster.kind == "swarm"
-    return ProblemView(
+    outage = ProblemView(
         id=f"cluster/{cluster.id}",
         attention=Attention.UNDER_WAY,
         kind="cluster",
@@ -186,6 +188,10 @@ def cluster_problem(cluster: ClusterSummary) -> ProblemView:
         else "Check the engines, and the network of skep's host.",
         command=f"skep cluster describe {cluster.id}",
     )
+    if LIVES_ELSEWHERE not in cluster.error:
+        return outage
+    told = replace(outage, cause=ELSEWHERE.cause, advice=ELSEWHERE.advice, command=ELSEWHERE.command)
+    return replace(told, attention=Attention.NEEDS_YOU, next=ELSEWHERE.next or "")
 
 
 # --- Merging

@@ -237,6 +237,9 @@ class FileInstances:
         self._folder_exists = asyncio.Event()
         """Set if the folder existed at the last check."""
 
+    async def stays_on_host(self) -> bool:
+        return True
+
     async def validate(self, properties: RawJson) -> None:
         _properties(properties)
 

@@ -83,6 +83,9 @@ class UnavailableInstances:
     def __init__(self, why: str, *, out_of_sight: bool = False) -> None:
         self._why, self._out_of_sight = why, out_of_sight
 
+    async def stays_on_host(self) -> bool:
+        return True
+
     async def validate(self, properties: RawJson) -> None:
         raise InvalidError([Fault(self._why)])
 

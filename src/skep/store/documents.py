@@ -15,7 +15,7 @@ import msgspec
 
 from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
-from skep.model.leadership import Host
+from skep.model.leadership import Home, Host
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
@@ -156,9 +156,12 @@ def adopted_path(key: Key) -> str:
     return f"adopted/{key}"
 
 
+HOMES_PATH = "home/"
+
+
 def home_path(key: Key) -> str:
-    """The store path of a group's `Host`. It matters only if the group's machines live on one host."""
-    return f"home/{key}"
+    """The store path of a group's `Home`. Only shared stores have these."""
+    return f"{HOMES_PATH}{key}"
 
 
 def homes_of_copied_groups(paths: Collection[str], host: Host) -> dict[str, bytes]:
@@ -167,7 +170,7 @@ def homes_of_copied_groups(paths: Collection[str], host: Host) -> dict[str, byte
     A group keeps a home that it already has: such a store is a copy of a shared one, and no server has run on it.
     """
     groups = (Key.parse(path.removeprefix("spec/")) for path in paths if path.startswith(f"spec/{Kind.GROUP}/"))
-    return {home_path(key): encode(host) for key in groups if home_path(key) not in paths}
+    return {home_path(key): encode(Home(host, is_presumed=True)) for key in groups if home_path(key) not in paths}
 
 
 def cluster_path(name: str) -> str:
@@ -190,7 +193,7 @@ def event_path(seq: int) -> str:
     return f"event/{seq:020d}"
 
 
-def encode(document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems | Host) -> bytes:
+def encode(document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems | Home) -> bytes:
     """The bytes that `decode` reads."""
     return _encode(document)
 

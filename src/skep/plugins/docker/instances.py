@@ -113,6 +113,9 @@ class DockerInstances:
         self._scripts: dict[str, str] = {}
         """Init scripts of machines that have not run theirs yet, to keep their secrets out of errors."""
 
+    async def stays_on_host(self) -> bool:
+        return True
+
     async def validate(self, properties: RawJson) -> None:
         if faults := await self._networks.faults(self._wanted(properties).network):
             raise InvalidError(faults)

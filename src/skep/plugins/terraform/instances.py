@@ -292,6 +292,9 @@ class TerraformInstances:
         self._worker: asyncio.Task[None] | None = None
         self._failures: dict[str, str] = {}
 
+    async def stays_on_host(self) -> bool:
+        return True
+
     async def validate(self, properties: RawJson) -> None:
         wanted_of(properties, lenient=self._lenient)
 

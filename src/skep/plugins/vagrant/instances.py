@@ -63,6 +63,9 @@ class VagrantInstances:
         """The last destroy error of each machine."""
         self._removals: dict[str, asyncio.Task[None]] = {}
 
+    async def stays_on_host(self) -> bool:
+        return True
+
     async def validate(self, properties: RawJson) -> None:
         """The template is not validated, because the tags it uses are known only at creation."""
         read_machine(properties)
