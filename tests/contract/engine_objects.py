@@ -6,7 +6,7 @@ from typing import get_args
 import pytest
 
 from skep.controller.stacks.object_drivers import SwarmObjects
-from skep.model.errors import ConflictError, RejectedError, UnavailableError
+from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
 from skep.planner.stack_objects import Inventory, network_change
@@ -38,10 +38,14 @@ async def new_labels_keep_the_content(bed: Bed) -> None:
         await bed.manager.set_data_labels(old, {"b": "2"})
         [new] = await listed(bed, kind, its)
         assert new.labels == {"b": "2"}
+        if kind == "config":
+            assert await bed.manager.config(its) == await bed.manager.config(new.id) == new
         assert await bed.manager.has_content(new, BINARY)
         with pytest.raises(ConflictError):
             await bed.manager.set_data_labels(old, {})
         await bed.manager.remove_data(new)
+        with pytest.raises(NotFoundError):
+            await bed.manager.config(new.id)
 
 
 async def taken_names_long_names_and_empty_content_are_refused(bed: Bed) -> None:

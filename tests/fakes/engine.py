@@ -191,6 +191,9 @@ class FakeEngine(LocalCalls):
         ]
         return local + (host.swarm.objects.listed(kind) if host.swarm else [])
 
+    async def config(self, config: str) -> ClusterObject:
+        return (await self._read_swarm()).objects.config(config)
+
     async def networks(self) -> Sequence[Network]:
         local, swarm = await super().networks(), self._host().swarm
         shared = swarm.objects.listed("network") if swarm else []

@@ -14,6 +14,9 @@ from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
 if TYPE_CHECKING:
     from tests.fakes.swarm import SimSwarm
 
+DATA_BYTES_LIMIT = 500 * 1024
+"""Docker 20.10's. Later engines allow twice as much in a config."""
+
 
 class SimObjects:
     """`contents` holds the content of each config and secret by ID."""
@@ -29,6 +32,12 @@ class SimObjects:
     def ids(self, kind: ObjectKind) -> dict[str, str]:
         return {one.name: one.id for one in self.listed(kind)}
 
+    def config(self, name_or_id: str) -> ClusterObject:
+        for one in self.listed("config"):
+            if name_or_id in (one.name, one.id):
+                return one
+        raise NotFoundError(f"config {name_or_id} not found")
+
     def create(self, kind: ObjectKind, body: JsonObject, content: bytes | None = None) -> str:
         name, id, spec = str(body["Name"]), self._swarm.kernel.identity(), dict(body)
         if (kind, name) in self.all:
@@ -41,6 +50,8 @@ class SimObjects:
                 node.host.emit("network", "create", id, name=name)
         elif not content and not body.get("Driver"):
             raise RejectedError(f"rpc error: code = InvalidArgument desc = {kind} data must be larger than 0")
+        elif len(content or b"") >= DATA_BYTES_LIMIT:
+            raise RejectedError(f"rpc error: code = InvalidArgument desc = {kind} data must be less than 512000 bytes")
         elif kind == "config":
             spec["Data"] = b64encode(content or b"").decode()
         labels = {label: str(value) for label, value in object_at(body, "Labels").items()}

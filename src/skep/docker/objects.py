@@ -3,6 +3,7 @@
 from base64 import b64encode
 from collections.abc import Mapping, Sequence
 from typing import Any
+from urllib.parse import quote
 
 from msgspec import Struct
 
@@ -20,6 +21,10 @@ class _Data(Struct):
     Version: dict[str, int] = {}
     Spec: dict[str, Any] = {}
 
+    def as_object(self, kind: DataKind) -> ClusterObject:
+        labels = self.Spec.get("Labels") or {}
+        return ClusterObject(kind, self.Spec["Name"], self.ID, labels, self.Spec, self.Version["Index"])
+
 
 class ObjectCalls:
     """Calls for configs and secrets raise UnavailableError unless the engine is a manager."""
@@ -31,10 +36,10 @@ class ObjectCalls:
         if kind == "network":
             networks = await self._http.read("list networks", "networks", list[dict[str, Any]])
             return [ClusterObject(kind, one["Name"], one["Id"], one.get("Labels") or {}, one) for one in networks]
-        return [
-            ClusterObject(kind, one.Spec["Name"], one.ID, one.Spec.get("Labels") or {}, one.Spec, one.Version["Index"])
-            for one in await self._http.read(f"list {kind}s", f"{kind}s", list[_Data])
-        ]
+        return [one.as_object(kind) for one in await self._http.read(f"list {kind}s", f"{kind}s", list[_Data])]
+
+    async def config(self, config: str) -> ClusterObject:
+        return (await self._http.read(f"read config {config}", f"configs/{quote(config)}", _Data)).as_object("config")
 
     async def create_data(self, kind: DataKind, body: JsonObject, content: bytes | None) -> str:
         spec = {**body, "Data": b64encode(content).decode()} if content else body

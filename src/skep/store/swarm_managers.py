@@ -1,0 +1,91 @@
+"""Calls to a Swarm through whichever of its managers responds."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
+from skep.ports import Engine
+
+T = TypeVar("T")
+
+TIMEOUT_S = 5.0
+"""A manager without a raft leader holds each call for 20 s."""
+
+NEXT_MANAGER_S = 0.5
+"""The time after which a read also goes to the next manager."""
+
+_ADVICE = {
+    "not a swarm manager": "is not a Swarm manager",
+    "does not have a leader": "has no quorum: more than half of the Swarm's managers must be online",
+    "needs to be unlocked": "is locked: run `docker swarm unlock` there",
+}
+
+
+class Managers:
+    """Prefers the manager that responded last."""
+
+    def __init__(self, engines: Sequence[Engine]) -> None:
+        self._engines = list(engines)
+
+    @property
+    def preferred(self) -> Engine:
+        return self._engines[0]
+
+    async def read(self, call: Callable[[Engine], Awaitable[T]]) -> T:
+        """The first result. Raises NotFoundError only after every manager has had its chance."""
+        waiting, asked = list(self._engines), dict[asyncio.Future[T], Engine]()
+        failures: dict[str, SkepError] = {}
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                while waiting or asked:
+                    if waiting:
+                        asked[asyncio.ensure_future(call(waiting[0]))] = waiting[0]
+                        del waiting[0]
+                    patience_s = NEXT_MANAGER_S if waiting else None
+                    await asyncio.wait(asked, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED)
+                    for task in [task for task in asked if task.done()]:
+                        engine = asked.pop(task)
+                        try:
+                            result = task.result()
+                        except RefusedError:
+                            raise
+                        except SkepError as error:
+                            failures[engine.endpoint] = error
+                        else:
+                            self._engines.sort(key=lambda one: one is not engine)
+                            return result
+        except TimeoutError:
+            failures |= {engine.endpoint: _silence(engine) for engine in asked.values()}
+        finally:
+            for task in asked:
+                task.cancel()
+                task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
+        raise _summary(failures)
+
+    async def write(self, call: Callable[[Engine], Awaitable[T]]) -> T:
+        """One attempt, since its outcome may stay unknown. After a failure, the next manager is preferred."""
+        engine = self.preferred
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                return await call(engine)
+        except RejectedError as error:
+            raise RefusedError(f"the Swarm refuses to change the store: {error}") from error
+        except (TimeoutError, UnavailableError) as error:
+            self._engines.sort(key=lambda one: one is engine)
+            raise _summary({engine.endpoint: error if isinstance(error, SkepError) else _silence(engine)}) from error
+
+
+def _silence(engine: Engine) -> UnavailableError:
+    return UnavailableError(
+        f"{engine.endpoint} did not respond within {TIMEOUT_S:g} s (a manager waits while its Swarm has no quorum)"
+    )
+
+
+def _summary(failures: dict[str, SkepError]) -> SkepError:
+    reasons = []
+    for endpoint, error in sorted(failures.items()):
+        if isinstance(error, NotFoundError):
+            return error
+        reasons.append(next((f"{endpoint} {say}" for text, say in _ADVICE.items() if text in str(error)), str(error)))
+    return UnavailableError(f"the store in the Swarm is unavailable: {'; '.join(reasons)}")
