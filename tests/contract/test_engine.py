@@ -2,8 +2,9 @@
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from inspect import signature
 from random import Random
 
 import pytest
@@ -12,9 +13,13 @@ from skep.clock import SystemClock
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.plugins.docker.instances import DockerInstances
-from tests.contract import engine_containers, engine_local, engine_objects, engine_swarm
-from tests.contract.engine_bed import Bed, Check, swarm_of_two
+from skep.ports import SharedStore
+from skep.store.replicated import ReplicatedStore
+from skep.store.swarm import SwarmDriver
+from tests.contract import engine_containers, engine_local, engine_objects, engine_swarm, test_store
+from tests.contract.engine_bed import Bed, Check, name, swarm_of_two
 from tests.engines.host import HostEngine
+from tests.fakes.store_swarm import KEY
 from tests.sim.loop import SimClock, run
 from tests.sim.world import World
 
@@ -64,4 +69,31 @@ def on_real_bed(host_engine: HostEngine, node_image: str) -> Iterator[Callable[[
 @pytest.mark.docker
 @pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.__name__)
 def test_real(check: Check, on_real_bed: Callable[[Check], None]) -> None:
+    on_real_bed(check)
+
+
+STORE_TESTS = [
+    test
+    for title, test in vars(test_store).items()
+    if title.startswith("test_") and set(signature(test).parameters) <= {"store", "open_store"}
+]
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("test", STORE_TESTS, ids=lambda test: test.__name__.removeprefix("test_"))
+def test_store_in_a_real_swarm(test: Callable[..., Awaitable[None]], on_real_bed: Callable[[Check], None]) -> None:
+    """The contract of stores runs here to share the Swarm. The first endpoint is dead, and the second a worker."""
+
+    async def check(bed: Bed) -> None:
+        controller, engines = name(), [bed.engines.engine(bed.nowhere), bed.worker, bed.manager]
+        async with AsyncExitStack() as stack:
+
+            async def open_store() -> SharedStore:
+                store = ReplicatedStore(SwarmDriver(engines, controller, KEY))
+                stack.push_async_callback(store.close)
+                await store.refresh()
+                return store
+
+            await test(await open_store() if "store" in signature(test).parameters else open_store)
+
     on_real_bed(check)
