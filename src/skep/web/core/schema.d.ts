@@ -37,6 +37,7 @@ export interface ChangeView {
   effects: Array<EffectView>;
   stack: StackPlanView | null;
   rotated: Array<ObjectPlanView>;
+  notes: Array<string>;
 }
 
 export interface CheckBody {
