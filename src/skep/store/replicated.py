@@ -237,7 +237,8 @@ class ReplicatedStore(Generic[P]):
                     try:
                         is_current = await self._commit(self._position, draft)
                     except RefusedError as error:
-                        outcomes, is_current = [error] * len(batch), True
+                        await self._send_apart(batch, error)
+                        return
                 if is_current:
                     for request, outcome in zip(batch, outcomes, strict=True):
                         request.finish(outcome)
@@ -245,6 +246,14 @@ class ReplicatedStore(Generic[P]):
             await self._read()
             is_current = True
         raise UnavailableError("the store is too busy: other servers keep changing it")
+
+    async def _send_apart(self, batch: Sequence[_Request], refusal: RefusedError) -> None:
+        """Narrow a refusal down to the requests that cause it. A renewal of the lease may be in the same batch."""
+        if len(batch) == 1:
+            batch[0].finish(refusal)
+        else:
+            await self._send(batch[: len(batch) // 2])
+            await self._send(batch[len(batch) // 2 :])
 
     async def _commit(self, known: P, draft: _Draft) -> bool:
         """Returns False if another commit came first. Raises UnavailableError if the outcome stays unknown."""
@@ -261,10 +270,11 @@ class ReplicatedStore(Generic[P]):
 
     async def _settle(self, head: Head, changes: Changes, error: UnavailableError) -> bool:
         """Find out whether a commit without a response has succeeded, and resend it until one commit has."""
+        base = self._head
         for _ in range(RESENDS):
             try:
                 await self._read()
-                if self._head.commits != head.commits - 1 or self._position is None:
+                if self._head != base or self._position is None:
                     break
                 position = await self._driver.commit(self._position, head, changes, self._documents)
                 self._apply(Update(position, head, changes))
@@ -273,6 +283,8 @@ class ReplicatedStore(Generic[P]):
                 continue
             except UnavailableError as again:
                 error = again
+            except RefusedError as refusal:  # it says nothing about the first attempt
+                raise UnavailableError(str(refusal)) from refusal
         if self._head.commits != head.commits:
             raise error
         return self._head == head
