@@ -163,9 +163,10 @@ missing_test_packages() {
   has npm || echo npm
 }
 
-# need_sshd: installs sshd without starting its service. The tests start their own.
-need_sshd() {
-  has sshd || without_services need_packages openssh-server
+# Prints the missing servers. The tests start their own, so install them with without_services.
+missing_test_servers() {
+  has sshd || echo openssh-server
+  has etcd || echo etcd-server
 }
 
 # without_services COMMAND…: runs the command with a policy-rc.d that keeps new services from starting.

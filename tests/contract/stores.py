@@ -9,7 +9,9 @@ from skep.ports import Store
 from skep.store.memory import MemoryStore
 from skep.store.replicated import ReplicatedStore
 from skep.store.sqlite import SqliteStore
+from tests.engines.etcd import new_prefix
 from tests.fakes.store_driver import FakeReplicas
+from tests.fakes.store_swarm import StoreSwarm
 
 Connect = Callable[[], Store]
 """Returns a new handle on the same store at every call. It is called in the test's event loop."""
@@ -39,10 +41,17 @@ def _replicated(request: pytest.FixtureRequest) -> Connect:
     return lambda: ReplicatedStore(replicas.driver())
 
 
+def _etcd(request: pytest.FixtureRequest) -> Connect:
+    etcd, prefix = request.getfixturevalue("etcd"), new_prefix()
+    return lambda: ReplicatedStore(etcd.driver(prefix))
+
+
 STORES = (
     StoreKind("memory", lambda request: MemoryStore, durable=False, shared=False),
     StoreKind("sqlite", _sqlite, shared=False),
     StoreKind("replicated", _replicated),
+    StoreKind("swarm", lambda request: StoreSwarm().store),
+    StoreKind("etcd", _etcd),
 )
 
 

@@ -13,6 +13,7 @@ from skep.model.leadership import Candidate, Lease
 from skep.ports import SharedStore, Store
 from skep.store.documents import RECORD_BYTES_MAX
 from tests.contract.stores import Connect, kinds
+from tests.engines.etcd import etcd_fixture  # noqa: F401
 
 Open = Callable[[], Awaitable[SharedStore]]
 
