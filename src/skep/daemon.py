@@ -1,97 +1,44 @@
-"""Builds and runs `skep serve`, and implements `skep down`.
+"""Runs `skep serve`, and implements `skep down`.
 
-This is the composition root: it creates the adapters from the settings and runs them in one task group.
+This is the composition root: it opens the store, has `assembly.py` build the control plane, and runs the listeners.
 """
 
 import asyncio
 import gc
 import os
-import random
 import resource
 import signal
-import socket
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass, replace
-from pathlib import Path
-from typing import Literal, Never
+from typing import Never
+
+from starlette.types import ASGIApp
 
 from skep import __version__
 from skep.api.access import LoopbackServer
-from skep.api.control_plane_api import Info
 from skep.api.routes import create_api
 from skep.api.server import ApiServer
 from skep.api.tls import Certificates, ServerFiles, TlsServer
 from skep.api.web_server import WebServer
+from skep.assembly import StoreAccess, assemble, check_host, docker_instances, engines_of, file_instances
 from skep.clock import SystemClock
-from skep.controller.clusters import ClusterRegistry
-from skep.controller.control_plane import ControlPlane, Dependencies, Options
 from skep.controller.engines import StaticClusters, kind_of
-from skep.controller.event_watch import Wakeups
-from skep.controller.node_engines import NodeAccess
-from skep.docker.engine import DockerEngine, DockerEngines
-from skep.docker.node_image import NodeImages, build_example_image
-from skep.docker.registry_auth import Logins
-from skep.docker.routes import Access, check_for_machines, docker_folder, find_engine, host_tls
-from skep.folders import home_or_root, plugins_folder
-from skep.http_client import UrlFetch
-from skep.infrakit.remote_plugins import PluginFolder
+from skep.docker.engine import DockerEngines
+from skep.docker.node_image import NodeImages
 from skep.logs import Line, configure, log
 from skep.model.engine import ClusterKind, StaticCluster
-from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.model.leadership import LeaderView
-from skep.model.state import Limits
+from skep.model.errors import NotFoundError, UnavailableError
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
-from skep.plugins import builtin
-from skep.plugins.docker.instances import DockerInstances
 from skep.plugins.file import FileInstances
-from skep.plugins.flavors.combo import ComboFlavor
-from skep.plugins.registry import PluginRegistry, UnavailableInstances
-from skep.ports import Engine, Engines, InstancePlugin
+from skep.ports import Engine, Engines
 from skep.settings import Settings
 from skep.store.sqlite import SqliteStore
-from skep.store.state_dir import KEY_FILE, StoredSecrets, check_alone
+from skep.store.state_dir import KEY_FILE, StoredSecrets
+from skep.stores import lock_state_dir, open_sqlite
 
 DISPLACED_LOOK_S = 1.0
 """How often to check that the state directory still exists. The check is local and cheap."""
-
-
-@dataclass(frozen=True, slots=True)
-class OwnEngine:
-    """This host's engine.
-
-    `images` is shared by the whole process, so that machines that boot together need only one pull or build.
-    """
-
-    engine: DockerEngine
-    images: NodeImages
-
-
-class Daemon(ControlPlane):
-    """The control plane, plus the API calls that concern this host."""
-
-    def __init__(
-        self, world: Dependencies, options: Options, settings: Settings, own: OwnEngine | NotFoundError
-    ) -> None:
-        """`own` is this host's engine, or the error that explains why it has none."""
-        super().__init__(world, options)
-        self._settings, self._own = settings, own
-
-    def info(self) -> Info:
-        endpoint = "" if isinstance(self._own, NotFoundError) else self._own.engine.endpoint
-        return Info(self._settings.controller, __version__, endpoint, str(self._settings.state_dir), os.getpid())
-
-    def leader_view(self) -> LeaderView:
-        name, store = socket.gethostname(), str(self._settings.state_dir / "skep.db")
-        return LeaderView(name, "leader", name, "", self._require_records().term, store)
-
-    async def build_image(self, which: Literal["node", "example"]) -> str:
-        if isinstance(self._own, NotFoundError):
-            raise NotFoundError(str(self._own))
-        if which == "example":
-            return await build_example_image(self._own.engine)
-        return await self._own.images.ensure(self._settings.node_image)
 
 
 def serve(settings: Settings, reword: Callable[[Line], Line] = dict, state_dir_with: str = "--state-dir") -> None:
@@ -136,26 +83,66 @@ async def _serve(settings: Settings, state_dir_with: str) -> bool:
     certificates = _certificates(settings)
     if certificates:
         loop.add_signal_handler(signal.SIGHUP, certificates.look)
+    is_displaced = False
     async with AsyncExitStack() as stack:
-        store = SqliteStore(settings.state_dir / "skep.db", state_dir_with)
-        stack.push_async_callback(store.close)
-        daemon = await _build(settings, stack, store)
-        log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
-        async with asyncio.TaskGroup() as group:
-            core = group.create_task(daemon.run(f"{settings.controller} {os.getpid()}"), name="core")
-            await daemon.ready.wait()
-            beside = [
-                group.create_task(collect_while_busy(), name="garbage"),
-                group.create_task(_stop_when_displaced(store, stop), name="state directory"),
-            ]
-            await _serve_api(settings, daemon, certificates, stop)
-            for task in (core, *beside):
-                task.cancel()
-        is_displaced = bool(store.displaced())
-        if is_displaced and await store.recreate_file():
-            log.warning("recreated the state directory", state_dir=str(settings.state_dir))
+        if settings.store.kind == "sqlite":
+            store = open_sqlite(settings, stack, state_dir_with)
+            is_displaced = await _serve_alone(settings, stack, store, certificates, stop)
+        else:
+            lock_state_dir(settings, stack, state_dir_with)
+            await _serve_shared(settings, stack, certificates, stop)
     log.info("stopped")
     return is_displaced
+
+
+async def _serve_alone(
+    settings: Settings,
+    stack: AsyncExitStack,
+    store: SqliteStore,
+    certificates: Certificates | None,
+    stop: asyncio.Event,
+) -> bool:
+    host = await check_host(settings)
+    secrets = await StoredSecrets.of(store, settings.state_dir / KEY_FILE)
+    daemon = assemble(settings, stack, host, StoreAccess(store, secrets))
+    log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
+    async with asyncio.TaskGroup() as group:
+        core = group.create_task(daemon.run(f"{settings.controller} {os.getpid()}"), name="core")
+        await daemon.ready.wait()
+        beside = [
+            group.create_task(collect_while_busy(), name="garbage"),
+            group.create_task(_stop_when_displaced(store, stop), name="state directory"),
+        ]
+        web = _web_server(settings)
+        await _serve_api(settings, create_api(daemon, web), web, certificates, stop)
+        for task in (core, *beside):
+            task.cancel()
+    is_displaced = bool(store.displaced())
+    if is_displaced and await store.recreate_file():
+        log.warning("recreated the state directory", state_dir=str(settings.state_dir))
+    return is_displaced
+
+
+async def _serve_shared(
+    settings: Settings, stack: AsyncExitStack, certificates: Certificates | None, stop: asyncio.Event
+) -> None:
+    """Serves as one of several servers. On `stop`, the lease is freed before the listeners have closed."""
+    from skep.api.gateway import Gateway  # noqa: PLC0415 - a single server needs none of these
+    from skep.api.peers import PeerServer  # noqa: PLC0415
+    from skep.shared_server import SharedServer  # noqa: PLC0415
+
+    server = await SharedServer.join(settings, stack)
+    web = _web_server(settings)
+    gateway = Gateway(server, web)
+    stack.push_async_callback(gateway.close)
+    log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
+    async with asyncio.TaskGroup() as group:
+        group.create_task(PeerServer(settings.peer_listen, gateway, server).serve(stop), name="peers")
+        group.create_task(_serve_api(settings, gateway, web, certificates, stop), name="listeners")
+        beside = [group.create_task(server.run(), name="election"), group.create_task(collect_while_busy())]
+        await stop.wait()
+        for task in beside:
+            task.cancel()
 
 
 async def _stop_when_displaced(store: SqliteStore, stop: asyncio.Event) -> None:
@@ -187,12 +174,14 @@ def _certificates(settings: Settings) -> Certificates | None:
     return Certificates(files, check_use=check_for_servers)
 
 
+def _web_server(settings: Settings) -> WebServer | None:
+    return None if settings.web_listen == "off" else WebServer(settings.web_listen, settings.state_dir)
+
+
 async def _serve_api(
-    settings: Settings, daemon: Daemon, certificates: Certificates | None, stop: asyncio.Event
+    settings: Settings, api: ASGIApp, web: WebServer | None, certificates: Certificates | None, stop: asyncio.Event
 ) -> None:
     """Serves the API until `stop`: on the socket and, if configured, for the web page, on plain HTTP and on TLS."""
-    web = None if settings.web_listen == "off" else WebServer(settings.web_listen, settings.state_dir)
-    api = create_api(daemon, web)
     async with asyncio.TaskGroup() as group:
         group.create_task(ApiServer(settings.socket, api).serve(stop), name="api")
         if settings.insecure_http:
@@ -203,118 +192,6 @@ async def _serve_api(
             group.create_task(web.serve(api, stop), name="web")
 
 
-async def _build(settings: Settings, stack: AsyncExitStack, store: SqliteStore) -> Daemon:
-    engines, wakeups, clock = _engines(settings), Wakeups(), SystemClock()
-    stack.push_async_callback(engines.close)
-    own = _own_engine_or_error(settings, engines)
-    static = StaticClusters(settings.clusters, engines, clock, wakeups.cluster_changed)
-    clusters = ClusterRegistry(store, engines, clock, wakeups.cluster_changed, static)
-    instances = builtin.instances(await _docker_instances(settings, own, engines), _files(settings), clock)
-    flavors = builtin.flavors(clusters, engines, clock, UrlFetch())
-    external = _external_plugins([*instances, *flavors, "flavor-combo"])
-    stack.push_async_callback(external.close)
-    # A combo looks up its flavors in this registry, and handles nested combos itself.
-    flavors["flavor-combo"] = ComboFlavor(PluginRegistry(instances, flavors, external))
-    world = Dependencies(
-        store=store,
-        clock=clock,
-        rng=random.SystemRandom(),
-        plugins=PluginRegistry(instances, flavors, external, external.socket_of),
-        watched=instances,
-        secrets=await StoredSecrets.of(store, settings.state_dir / KEY_FILE),
-        engines=engines,
-        static=static,
-        clusters=clusters,
-        wakeups=wakeups,
-        mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
-        node_access=_node_access(settings, stack),
-    )
-    return Daemon(world, _options(settings), settings, own)
-
-
-def _external_plugins(built_in: Sequence[str]) -> PluginFolder:
-    """Plugins that run as separate programs."""
-    folder = plugins_folder(os.environ)
-    return PluginFolder(folder, f"; built-in plugins: {', '.join(sorted(built_in))}; others need a socket in {folder}")
-
-
-def _files(settings: Settings) -> Path:
-    """The directory of the file plugin's machines."""
-    return settings.state_dir / "instances"
-
-
-def _own_engine(settings: Settings, engines: DockerEngines) -> OwnEngine:
-    """Raises NotFoundError if this host has no engine."""
-    engine = engines.engine(find_engine(settings.engine, os.environ, home_or_root(), settings.state_dir))
-    return OwnEngine(engine, NodeImages(engine, settings.pull_timeout_s))
-
-
-def _own_engine_or_error(settings: Settings, engines: DockerEngines) -> OwnEngine | NotFoundError:
-    """A local engine is optional if the settings name clusters. Otherwise NotFoundError is raised."""
-    try:
-        return _own_engine(settings, engines)
-    except NotFoundError as error:
-        if not settings.clusters:
-            raise
-        # Debug level is enough: a request for machines gets the same error.
-        log.debug("cannot create machines on this host", reason=str(error))
-        return error
-
-
-def _engines(settings: Settings) -> DockerEngines:
-    """This host's engine takes its TLS files from the environment, as the Docker CLI does."""
-    home, given = home_or_root(), settings.engine or os.environ.get("DOCKER_HOST", "")
-    own = host_tls(os.environ, home) if given.startswith("tcp://") else None
-    tls = ({given: own} if own else {}) | dict(settings.tls())
-    access = Access(tls, docker_folder(os.environ, home))
-    return DockerEngines(settings.call_limit, settings.engine_timeout_s, access)
-
-
-def _node_access(settings: Settings, stack: AsyncExitStack) -> dict[str, NodeAccess]:
-    """Each cluster gets its own connections, because two clusters may have one template but different TLS files."""
-    tls = {one.cluster: one.files for one in settings.cluster_tls}
-    found = {}
-    for one in settings.node_endpoint:
-        access = Access(docker_config=docker_folder(os.environ, home_or_root()), default_tls=tls.get(one.cluster))
-        engines = DockerEngines(settings.call_limit, settings.engine_timeout_s, access)
-        stack.push_async_callback(engines.close)
-        found[one.cluster] = NodeAccess(one.template, engines)
-    return found
-
-
-def _options(settings: Settings) -> Options:
-    return Options(
-        controller=settings.controller,
-        resync_s=settings.resync_s,
-        poll_s=settings.poll_s,
-        drain_wait_s=settings.drain_wait_s,
-        history=settings.history,
-        events_kept=settings.events_kept,
-        call_limit=settings.call_limit,
-        limits=replace(Limits(), parallel=settings.parallel),
-    )
-
-
-async def _docker_instances(
-    settings: Settings, own: OwnEngine | NotFoundError, engines: DockerEngines
-) -> InstancePlugin:
-    if isinstance(own, NotFoundError):
-        return UnavailableInstances(str(own), out_of_sight=True)
-    try:
-        cgroups = (await check_for_machines(own.engine)).cgroup_version
-    except RefusedError as error:
-        return UnavailableInstances(str(error))
-
-    async def node_image() -> str:
-        return await own.images.ensure(settings.node_image)
-
-    instances = DockerInstances(
-        own.engine, engines, settings.controller, settings.state_dir, node_image, SystemClock(), cgroup_version=cgroups
-    )
-    check_alone(settings.controller, await instances.other_state_dirs())
-    return instances
-
-
 # --- skep down
 
 
@@ -322,15 +199,14 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
     from skep.controller.stacks.cluster import remove_all_objects  # noqa: PLC0415 - not needed to serve
 
     async with AsyncExitStack() as stack:
-        store = SqliteStore(settings.state_dir / "skep.db")
-        stack.push_async_callback(store.close)
-        engines = _engines(settings)
+        store = open_sqlite(settings, stack)
+        engines = engines_of(settings)
         stack.push_async_callback(engines.close)
         workloads = await remove_workloads(settings.clusters, engines, settings.controller)
         clock = SystemClock()
         static = StaticClusters(settings.clusters, engines, clock, lambda name: None)
         objects = await remove_all_objects(store, static, engines, clock)
-        files = await FileInstances(_files(settings)).remove_everything()
+        files = await FileInstances(file_instances(settings)).remove_everything()
         removed = (*workloads, *objects, *await _remove_machines(settings, engines), *files)
         for document in await store.list(""):
             await store.delete(document.key)
@@ -338,13 +214,15 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
 
 
 async def _remove_machines(settings: Settings, engines: DockerEngines) -> tuple[str, ...]:
-    """Does nothing if this host has no engine."""
+    """Does nothing if this host cannot have machines."""
     try:
-        own = _own_engine(settings, engines)
+        host = await check_host(settings)
     except NotFoundError:
         return ()
-    instances = await _docker_instances(settings, own, engines)
-    return await instances.remove_everything() if isinstance(instances, DockerInstances) else ()
+    if host.error:
+        return ()
+    images = NodeImages(engines.engine(host.endpoint), settings.pull_timeout_s)
+    return await docker_instances(settings, host, engines, images).remove_everything()
 
 
 async def remove_workloads(clusters: Sequence[StaticCluster], engines: Engines, controller: str) -> tuple[str, ...]:

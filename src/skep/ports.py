@@ -39,6 +39,14 @@ Advance = Callable[[Phase], Awaitable[None]]
 """Stores the phase that is about to start. Raises StaleTermError if this controller may no longer act."""
 
 
+Fence = Callable[[], None]
+"""Raises StaleTermError if this server's term has ended. Adapters call it right before they change anything."""
+
+
+def no_fence() -> None:
+    """The fence of a server that has its store to itself."""
+
+
 class Clock(Protocol):
     """The time source. `monotonic_s` orders and measures; `wall_s` is for display."""
 

@@ -77,7 +77,7 @@ from skep.model.views import (
     UnmanagedStackView,
 )
 from skep.planner.draft import BURST_MAX
-from skep.ports import Attach, Clock, Engines, InstancePlugin, Plugins, Secrets, Store
+from skep.ports import Attach, Clock, Engines, Fence, InstancePlugin, Plugins, Secrets, Store, no_fence
 from skep.specs.canonical import to_json
 from skep.specs.parse import SourceFile
 from skep.store.documents import SpecDocument
@@ -129,6 +129,7 @@ class Dependencies:
     clusters: static clusters, and clusters formed by manager groups.
     mark_of_login: detects a new login of this host to an image's registry.
     node_access: the setting `node_endpoint`, by cluster.
+    fence: checked before each action.
     """
 
     store: Store
@@ -143,6 +144,7 @@ class Dependencies:
     wakeups: Wakeups
     mark_of_login: MarkOfLogin = no_logins
     node_access: Mapping[str, NodeAccess] = field(default_factory=dict)
+    fence: Fence = no_fence
 
 
 class ControlPlane:
@@ -235,6 +237,14 @@ class ControlPlane:
             self.ready.clear()
             self._world.wakeups.detach()
 
+    async def stand_by(self) -> None:
+        """Answer queries from the store without reconciling, as a follower does. Use this instead of `run`."""
+        await self._world.clusters.begin(0)
+        await self._event_log.load()
+        self._records = RecordRepository(self._world.store, self._world.clock, 0)
+        self._create_reconcilers(asyncio.TaskGroup(), self._records)
+        self._monitor.expect(document.key for document in await self._catalog.list())
+
     async def _check_cluster_names(self) -> None:
         both = sorted((await self._formed_clusters()) & set(self._world.static.names()))
         if both:
@@ -257,12 +267,7 @@ class ControlPlane:
     def _start_workers(self, group: asyncio.TaskGroup, records: RecordRepository) -> None:
         """Start a reconciler and its workers for each kind, and the event streams that wake them."""
         world, options = self._world, self._options
-        actions = Actions(group, world.clock, world.wakeups.wake)
-        for kind, backend in self._backends(records.term).items():
-            self._reconcilers[kind] = Reconciler(
-                backend, self._catalog, records, self._event_log, actions, world.clock, world.rng
-            )
-        self._stack_reconciler = None
+        self._create_reconcilers(group, records)
         reconcilers: dict[Kind, KeyReconciler] = {**self._reconcilers, Kind.STACK: LazyReconciler(self._stacks)}
         controllers = {
             kind: WorkerPool(kind, one, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache)
@@ -275,6 +280,15 @@ class ControlPlane:
         for kind, controller in controllers.items():
             group.create_task(controller.run(), name=f"controller {kind}")
         group.create_task(watch.run(world.watched, controllers[Kind.GROUP].wake_all), name="watch")
+
+    def _create_reconcilers(self, group: asyncio.TaskGroup, records: RecordRepository) -> None:
+        world = self._world
+        actions = Actions(group, world.clock, world.wakeups.wake, world.fence)
+        for kind, backend in self._backends(records.term).items():
+            self._reconcilers[kind] = Reconciler(
+                backend, self._catalog, records, self._event_log, actions, world.clock, world.rng
+            )
+        self._stack_reconciler = None
 
     def _new_stack_reconciler(self, records: RecordRepository) -> "StackReconciler":
         from skep.controller.stacks.cluster import StackClusters  # noqa: PLC0415 - not needed at start-up
@@ -636,6 +650,8 @@ class ControlPlane:
 
     async def _refresh(self, *keys: Key) -> None:
         """Reconcile the keys whose observations are stale, and wait up to FRESH_S for the results."""
+        if not self.is_ready():
+            return
         clock = self._world.clock
         services = [one.key for key in keys if key.kind is Kind.STACK for one in await self._workloads_of(key)]
         old = [key for key in (*keys, *services) if key.kind is not Kind.STACK and self._age_s(key) > FRESH_S]

@@ -39,7 +39,7 @@ from skep.planner.messages import events_between, explain_action
 from skep.planner.planner import creation_count, removal_count, without_pacing
 from skep.planner.planner import plan as make_plan
 from skep.planner.rollout import why_failed
-from skep.ports import Actuator, Advance, Clock
+from skep.ports import Actuator, Advance, Clock, Fence, no_fence
 from skep.store.documents import SpecDocument
 
 AUTHOR = "skep"
@@ -58,8 +58,10 @@ LOSS_NOTICED_S = 20.0
 class Actions:
     """Runs actions as background tasks, and keeps their outcomes until a reconcile has recorded them."""
 
-    def __init__(self, group: asyncio.TaskGroup, clock: Clock, wake: Callable[[Key], None]) -> None:
-        self._group, self._clock, self._wake = group, clock, wake
+    def __init__(
+        self, group: asyncio.TaskGroup, clock: Clock, wake: Callable[[Key], None], fence: Fence = no_fence
+    ) -> None:
+        self._group, self._clock, self._wake, self._fence = group, clock, wake, fence
         self._running: dict[Key, set[str]] = {}
         self._made: dict[Key, set[str]] = {}
         self._outcomes: dict[Key, dict[str, Outcome]] = {}
@@ -100,6 +102,7 @@ class Actions:
     async def _run(self, key: Key, request: str, act: Callable[[], Awaitable[None]]) -> None:
         error: Exception | None = None
         try:
+            self._fence()
             await act()
         except SkepError as caught:
             error = caught

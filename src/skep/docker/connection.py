@@ -409,6 +409,7 @@ class Connection:
             target, route = f"/v{await self.version()}/{path}", self._opened()[1]
             with ExitStack() as on_error:
                 stream = on_error.enter_context(closing(await route.dial()))
+                self._access.fence()
                 status, error = await stream.upgrade(urlsplit(route.url).netloc, target, msgspec.json.encode(body))
                 if status not in (101, 200):
                     raise _RefusedError(status, _message(error))
@@ -424,6 +425,8 @@ class Connection:
     @asynccontextmanager
     async def _response(self, request: Request) -> AsyncIterator[aiohttp.ClientResponse]:
         """Sends a request. Raises _RefusedError for errors and for redirects, which could leak credentials."""
+        if request.method != "GET":
+            self._access.fence()
         session, route = self._opened()
         version = f"/v{self._version}" if self._version else ""
         async with session.request(

@@ -27,7 +27,7 @@ from skep.docker.tunnels import SCHEME as EXEC
 from skep.model.dataclass import dataclass
 from skep.model.engine import EngineInfo, TlsFiles
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
-from skep.ports import Engine
+from skep.ports import Engine, Fence, no_fence
 from skep.specs.endpoints import endpoint_fault, ssh_target, without_password
 
 # --- Docker contexts
@@ -95,12 +95,14 @@ class Access:
 
     tls: files by endpoint. docker_config: the Docker CLI's directory, with contexts and registry credentials; None
     disables both. ssh: the OpenSSH command. default_tls: files for the endpoints that are not in `tls`.
+    fence: called before each request that changes something. It raises if this server may no longer act.
     """
 
     tls: Mapping[str, TlsFiles] = field(default_factory=dict)
     docker_config: Path | None = None
     ssh: tuple[str, ...] = ("ssh",)
     default_tls: TlsFiles | None = None
+    fence: Fence = no_fence
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
-from skep.ports import Advance, DrainRequest
+from skep.ports import Advance, DrainRequest, Fence, no_fence
 from skep.specs.go_json import GoDecodeError, string
 
 T = TypeVar("T")
@@ -267,9 +267,11 @@ class PluginFolder:
     InfraKit versions.
     """
 
-    def __init__(self, folder: Path, hint: str = "", deadlines: Mapping[str, Deadline] = DEADLINES) -> None:
+    def __init__(
+        self, folder: Path, hint: str = "", deadlines: Mapping[str, Deadline] = DEADLINES, fence: Fence = no_fence
+    ) -> None:
         """`hint` is appended to InfraKit's "Plugin not found" error."""
-        self._folder, self._hint, self._deadlines = folder, hint, deadlines
+        self._folder, self._hint, self._deadlines, self._fence = folder, hint, deadlines, fence
         self._clients: dict[str, RpcClient] = {}
         self._peers: dict[str, Peer] = {}
         self._warned: set[str] = set()
@@ -299,7 +301,7 @@ class PluginFolder:
         if name not in self._peers:
             lookup, _, kind = name.partition("/")
             if lookup not in self._clients:
-                self._clients[lookup] = RpcClient(lookup, lambda: self._address(lookup), self._deadlines)
+                self._clients[lookup] = RpcClient(lookup, lambda: self._address(lookup), self._deadlines, self._fence)
             self._peers[name] = Peer(self._clients[lookup], kind)
         return self._peers[name]
 

@@ -15,6 +15,7 @@ from skep.infrakit.plugin_connections import Address, Connections
 from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
+from skep.ports import Fence, no_fence
 from skep.specs.go_json import GoDecodeError
 
 T = TypeVar("T")
@@ -88,8 +89,14 @@ class RpcClient:
     It runs before each call, to find a restarted plugin. Connections to the old socket close after their last call.
     """
 
-    def __init__(self, name: str, locate: Callable[[], Address], deadlines: Mapping[str, Deadline] = DEADLINES) -> None:
-        self.name, self._locate, self._deadlines = name, locate, deadlines
+    def __init__(
+        self,
+        name: str,
+        locate: Callable[[], Address],
+        deadlines: Mapping[str, Deadline] = DEADLINES,
+        fence: Fence = no_fence,
+    ) -> None:
+        self.name, self._locate, self._deadlines, self._fence = name, locate, deadlines, fence
         self._connections: Connections | None = None
         self._ids = itertools.count(1)
         self._slots = {True: asyncio.Semaphore(ACTS_MAX), False: asyncio.Semaphore(READS_MAX)}
@@ -109,6 +116,8 @@ class RpcClient:
         deadline = self._deadlines[method]
         body = encode_request(method, params, next(self._ids))
         async with self._slots[deadline.act]:
+            if deadline.act:
+                self._fence()
             answer = await self._posted(method, body, deadline.seconds)
             return await without_blocking(answer, lambda: decoded(self.name, method, answer))
 

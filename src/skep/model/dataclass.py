@@ -41,7 +41,7 @@ class _Method:
     def __init__(self, owner: Any, name: str) -> None:
         self._owner, self._name = owner, name
 
-    def __get__(self, instance: object, owner: type | None = None) -> object:
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
         if instance is None and self._name == "__hash__":  # the standard decorator checks this for each default value
             return lambda one: self.__get__(one)()
         fields = [(field.name, field.type, copy.copy(field)) for field in dataclasses.fields(self._owner)]

@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple
 
 from skep.model.dataclass import dataclass
 from skep.model.engine import StaticCluster, TlsFiles
+from skep.settings.store import StoreLocation
 
 Value = str | int | float
 
@@ -45,6 +46,7 @@ def _setting(name: str, default: Value, unit: str, reason: str, **bounds: Any) -
 
 
 DAY_S: Final = 86_400
+PEER_PORT: Final = 7538
 
 SETTINGS: Final[tuple[Setting, ...]] = (
     _setting(
@@ -143,6 +145,45 @@ SETTINGS: Final[tuple[Setting, ...]] = (
     _setting("tls_cert", "", "path", "Server certificate and its chain (PEM).", shown="none"),
     _setting("tls_key", "", "path", "Private key of the server certificate (PEM, no passphrase).", shown="none"),
     _setting("tls_client_ca", "", "path", "CA certificates for verifying clients (PEM).", shown="none"),
+    _setting(
+        "store",
+        "",
+        "location",
+        "Where skep keeps its state: a SQLite file, etcd://HOST:PORT,…/PREFIX or swarm://CLUSTER. Several servers can "
+        "share the last two.",
+        shown="STATE/skep.db",
+    ),
+    _setting(
+        "store_tls", "", "directory", "Directory with ca.pem, cert.pem and key.pem. Enables TLS for etcd.", shown="none"
+    ),
+    _setting(
+        "store_key",
+        "/run/secrets/skep-store-key",
+        "path",
+        "File with the key that encrypts a store in a Swarm: at least 32 random bytes.",
+    ),
+    _setting("server_name", "", "name", "This server's name among those that share a store.", shown="the host name"),
+    _setting(
+        "peer_listen",
+        f":{PEER_PORT}",
+        "HOST:PORT",
+        "With a shared store: address on which this server accepts requests from the others, over mutual TLS.",
+    ),
+    _setting(
+        "advertise",
+        "",
+        "HOST[:PORT]",
+        "Address at which the other servers reach this one.",
+        shown="an address of this host, and the port of peer_listen",
+    ),
+    _setting(
+        "lease_s",
+        10.0,
+        "s",
+        "With a shared store: how long the other servers wait for a silent leader.",
+        least=2,
+        most=15,
+    ),
     _setting(
         "node_image",
         "",
@@ -287,6 +328,13 @@ class Settings:
     tls_cert: str
     tls_key: str
     tls_client_ca: str
+    store: StoreLocation
+    store_tls: str
+    store_key: str
+    server_name: str
+    peer_listen: str
+    advertise: str
+    lease_s: float
     node_image: str
     pull_timeout_s: float
     resync_s: float
@@ -314,7 +362,7 @@ default. An empty variable counts as unset.
 
 The settings file is `STATE/skep.toml`, where STATE is the state directory. `--config` selects another file. Its keys
 are the names in [the table below](#all-settings), for example `resync_s = 60`. `state_dir` and `config` cannot be set
-in the file. Relative paths of TLS files start at the file's directory.
+in the file. Relative paths of TLS files and of the store start at the file's directory.
 
 If any setting is unknown or invalid, the server reports all errors and does not start. `skep config check` validates
 the settings without starting a server.

@@ -9,7 +9,17 @@ from typing import Any, Final, Generic, NamedTuple, TypeVar
 from skep.folders import default_state_dir
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.model.errors import Fault, InvalidError, did_you_mean
-from skep.settings.definitions import SETTINGS, SOCKET_PATH_MAX, ClusterTls, NodeEndpoint, Setting, Settings, Value
+from skep.settings.definitions import (
+    PEER_PORT,
+    SETTINGS,
+    SOCKET_PATH_MAX,
+    ClusterTls,
+    NodeEndpoint,
+    Setting,
+    Settings,
+    Value,
+)
+from skep.settings.store import StoreLocation, store_location, with_port
 from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, node_template_fault, without_password
 from skep.specs.short_forms import duplicates, name_fault
 from skep.user_text import decode, space_hint
@@ -315,6 +325,41 @@ def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) ->
     return "" if port else "must be HOST:PORT with a port from 1 to 65535"
 
 
+# --- The store
+
+
+def store_values(
+    given: Mapping[str, Given], values: Mapping[str, Value], state_dir: Path, clusters: Clusters, faults: list[Fault]
+) -> dict[str, object]:
+    """The settings of the store and of this server's place among the others."""
+    store = StoreLocation("sqlite", str(state_dir / "skep.db"))
+    try:
+        if values["store"]:
+            store = store_location(str(values["store"]), Path(given["store"].file).parent)
+    except ValueError as error:
+        faults.append(fault_at(given, "store", str(error)))
+    if store.kind == "swarm" and not clusters.faults and store.name not in (one.name for one in clusters.clusters):
+        message = f"there is no cluster {store.name}: add --cluster {store.name}=unix:///var/run/docker.sock"
+        faults.append(fault_at(given, "store", message))
+    if message := address_fault(str(values["peer_listen"]), listen_address):
+        faults.append(fault_at(given, "peer_listen", message))
+    try:
+        if values["advertise"]:
+            with_port(str(values["advertise"]), PEER_PORT)
+    except ValueError as error:
+        faults.append(fault_at(given, "advertise", str(error)))
+    if not str(values["server_name"]).isascii() or not str(values["server_name"]).isprintable():
+        faults.append(fault_at(given, "server_name", "may contain only printable ASCII characters"))
+    if folder := _absolute(given.get("store_tls")):
+        _in_folder(Path(folder), given["store_tls"], faults)
+    return {
+        "store": store,
+        "store_tls": folder,
+        "store_key": _absolute(given.get("store_key")) or values["store_key"],
+        "server_name": values["server_name"] or os.uname().nodename,
+    }
+
+
 # --- Loading
 
 _MACHINE_SOCKET: Final = "/m/0123456789ab/e.sock"
@@ -354,10 +399,12 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
         ClusterSources(inner.get("clusters"), words["clusters"], words["cluster_tls"], words["node_endpoint"])
     )
     faults += clusters.faults
+    store = store_values(given, values, state_dir, clusters, faults)
     if faults:
         raise InvalidError(faults)
     values["call_limit"] = values["call_limit"] or 2 * (cores or os.cpu_count() or 1)
-    made: dict[str, Any] = {**values, **tls_paths(given), "state_dir": state_dir, "config": config, "socket": socket}
+    made: dict[str, Any] = {**values, **tls_paths(given), **store}
+    made |= {"state_dir": state_dir, "config": config, "socket": socket}
     return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
 
 

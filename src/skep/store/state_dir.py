@@ -187,6 +187,9 @@ KEY_BYTES = 32
 KEY_DOCUMENT = "secret/key"
 """The key is kept in the store, so that a copy of the store is complete."""
 
+PEERS_DOCUMENT = "secret/peers"
+"""The secret with which the servers of a shared store authenticate each other."""
+
 KEY_FILE = "secret.key"
 """Releases up to 0.1.0 kept the key in this file, next to the store."""
 

@@ -112,6 +112,10 @@ class Monitor:
         await self._feed.wait(since, wait_s)
         return self._feed.since(since, self._clock.wall_s())
 
+    def expect(self, keys: Iterable[Key]) -> None:
+        """Name the existing objects, for a monitor that does not `run`."""
+        self._initial = tuple(keys)
+
     async def _update_all(self) -> None:
         """Include the objects that were not reconciled since the start. Background updates wait for that."""
         self._changes.keys.update({key: None for key in self._initial if key not in self._objects})

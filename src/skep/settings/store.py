@@ -1,0 +1,59 @@
+"""Parses the location of a store."""
+
+import re
+from pathlib import Path
+from typing import Literal
+
+from skep.model.dataclass import dataclass
+from skep.specs.endpoints import listen_address
+
+ETCD_PORT = 2379
+ETCD_PREFIX = "skep"
+
+_PREFIX = re.compile(r"[\w.-]+(/[\w.-]+)*", re.ASCII)
+_FORMS = "must be a file, etcd://HOST:PORT[,HOST:PORT…][/PREFIX] or swarm://CLUSTER"
+
+
+@dataclass(frozen=True, slots=True)
+class StoreLocation:
+    """`name` is the file's path, the prefix in etcd, or the Swarm's cluster. `endpoints` are etcd's, as HOST:PORT."""
+
+    kind: Literal["sqlite", "etcd", "swarm"]
+    name: str
+    endpoints: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        if self.kind == "etcd":
+            return f"etcd://{','.join(self.endpoints)}/{self.name}"
+        return f"swarm://{self.name}" if self.kind == "swarm" else self.name
+
+
+def store_location(text: str, folder: Path = Path()) -> StoreLocation:
+    """A relative path starts at `folder`. Raises ValueError, whose message never repeats a password."""
+    scheme, is_url, rest = text.partition("://")
+    if not is_url:
+        if re.match(r"(etcd|swarm):", text):
+            raise ValueError(_FORMS)
+        return StoreLocation("sqlite", str((folder / Path(text).expanduser()).absolute()))
+    if "@" in rest:
+        raise ValueError("must not contain a user or password: for etcd, use client certificates with store_tls")
+    if scheme == "swarm" and rest:
+        return StoreLocation("swarm", rest)
+    if scheme != "etcd":
+        raise ValueError(_FORMS)
+    hosts, _, prefix = rest.replace(",etcd://", ",").partition("/")
+    prefix = prefix.rstrip("/") or ETCD_PREFIX
+    if not _PREFIX.fullmatch(prefix):
+        raise ValueError(f'the prefix "{prefix}" may contain only letters, digits, "-", "_", "." and "/"')
+    return StoreLocation("etcd", prefix, tuple(with_port(host, ETCD_PORT) for host in hosts.split(",")))
+
+
+def with_port(address: str, default: int) -> str:
+    """HOST or HOST:PORT, as HOST:PORT. Raises ValueError if it is invalid."""
+    full = address if re.search(r":\d+$", address) else f"{address}:{default}"
+    try:
+        if all(listen_address(full)):
+            return full
+    except ValueError:
+        pass
+    raise ValueError(f'"{address}" must be HOST or HOST:PORT, such as 10.0.0.1:{default}')
