@@ -71,13 +71,13 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         raise StuckError(f"a thread was asked for in virtual time: {func}")
 
 
-def run(main: Callable[[], Awaitable[T]], max_virtual_s: float = 3600.0) -> T:
+def run(main: Callable[[], Awaitable[T]], max_virtual_s: float = 3600.0, loop: type[VirtualLoop] = VirtualLoop) -> T:
     """What `main()` returns, run in virtual time from 0 s on. StuckError when it can't end within `max_virtual_s`."""
 
     async def entry() -> T:
         return await main()
 
-    with asyncio.Runner(loop_factory=lambda: VirtualLoop(max_virtual_s)) as runner:
+    with asyncio.Runner(loop_factory=lambda: loop(max_virtual_s)) as runner:
         try:
             return runner.run(entry())
         finally:

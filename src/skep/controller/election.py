@@ -6,6 +6,7 @@ any other may start.
 """
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
@@ -29,10 +30,13 @@ ACTING_SHARE = 0.9
 """The part of the lease in which the leader acts. The rest covers clocks that run at different speeds."""
 
 HEIR_S = 2.0
-"""How long a free lease is reserved for the server that asked for it."""
+"""How long a free lease is reserved for the server that asked for it. An expired one is reserved half as long."""
 
 RESIGN_S = 2.0
 """The timeout for freeing the lease. If that fails, the lease expires."""
+
+RETRY_S = 1.0
+"""The pause after a term in which the server could not start. Another server may be able to."""
 
 Lead = Callable[[Term], Coroutine[Any, Any, None]]
 """Acts until it is cancelled or raises StaleTermError."""
@@ -51,6 +55,9 @@ class Election:
         self.term: Term | None = None
         self.responded_s: float | None = None
         self.error = ""
+        self._cannot_write = False
+        """A full store still responds to reads, so its outage lasts until a server has written."""
+        self._highest_term, self._not_before_s = 0, -math.inf
 
     def is_leading(self) -> bool:
         return self.term is not None and self.term.left_s() > 0
@@ -64,7 +71,10 @@ class Election:
 
     async def refresh(self) -> None:
         """Read the lease, and update the local copy of the store."""
-        self._see(await self._call(self._store.refresh()))
+        lease = await self._call(self._store.refresh())
+        if not self._cannot_write or lease != self.lease:
+            self._clear_error()
+        self._see(lease)
 
     async def ask_to_lead(self) -> None:
         """Ask the leader to hand over to this server. It does so at its next renewal."""
@@ -89,16 +99,19 @@ class Election:
             with suppress(SkepError):
                 await self.refresh()
                 if self._is_open():
-                    sent_s, number = self._clock.monotonic_s(), self.lease.term + 1
+                    sent_s, number = self._clock.monotonic_s(), self._highest_term + 1
                     await self._replace(Lease(number, self.me, self._lease_s))
                     return Term(number, self._clock, self._acting_until(sent_s))
             await self._clock.sleep(POLL_S)
 
     def _is_open(self) -> bool:
         """Whether this server may take the lease. Its own lease is left from a term in which it no longer acts."""
+        if self._clock.monotonic_s() < self._not_before_s:
+            return False
+        reserved_s = 0.0 if self.lease.heir in ("", self.me.process) else HEIR_S
         if self.lease.holder is None:
-            return self.lease.heir in ("", self.me.process) or self._age_s() >= HEIR_S
-        return self.lease.holder == self.me or self._age_s() >= self.lease.duration_s
+            return self._age_s() >= reserved_s
+        return self.lease.holder == self.me or self._age_s() >= self.lease.duration_s + reserved_s / 2
 
     async def _hold(self, term: Term, lead: Lead) -> None:
         """Lead until the term ends. The lease is freed before `lead` has stopped, since it can no longer act."""
@@ -110,6 +123,9 @@ class Election:
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
+            if leading.done() and term.left_s():
+                term.end("its controller has failed")
+                self._not_before_s = self._clock.monotonic_s() + RETRY_S
             write = log.warning if term.why_ended and not self.lease.heir else log.info
             term.end("it is stopping")
             write("stopped leading", term=term.number, reason=term.why_ended)
@@ -148,10 +164,12 @@ class Election:
 
         async def free() -> None:
             with suppress(SkepError):
-                while (lease := await self._store.refresh()).holder == self.me:
-                    with suppress(ConflictError):
-                        await self._store.replace_lease(lease, Lease(lease.term + 1, heir=lease.heir))
-                self._see(lease)
+                await self.refresh()
+                while self.lease.holder == self.me:
+                    try:
+                        await self._replace(Lease(self._highest_term + 1, heir=self.lease.heir))
+                    except ConflictError:
+                        await self.refresh()
 
         if self.error and self.lease.holder != self.me:
             return
@@ -167,10 +185,18 @@ class Election:
         return sent_s + ACTING_SHARE * self._lease_s
 
     async def _replace(self, lease: Lease) -> None:
-        await self._call(self._store.replace_lease(self.lease, lease))
+        try:
+            await self._call(self._store.replace_lease(self.lease, lease))
+        except SkepError as error:
+            self._cannot_write = not isinstance(error, ConflictError)
+            raise
+        self._clear_error()
         self._see(lease)
 
     def _see(self, lease: Lease) -> None:
+        if (lease.term, lease.renewals) < (self.lease.term, self.lease.renewals):
+            self._start_over()
+        self._highest_term = max(self._highest_term, lease.term)
         if (lease.term, lease.holder, lease.renewals) != (self.lease.term, self.lease.holder, self.lease.renewals):
             self._renewed_s = self._clock.monotonic_s()
         if lease.term != self.lease.term and lease.holder not in (None, self.me):
@@ -178,11 +204,18 @@ class Election:
             log.info("following", leader=lease.holder.name, term=lease.term)
         self.lease = lease
 
+    def _start_over(self) -> None:
+        """The store has gone back in time. A leader's caches are void, but it may act until it notices that."""
+        log.warning("the store was emptied or restored")
+        self._not_before_s = self._clock.monotonic_s() + max(self.lease.duration_s, self._lease_s)
+        if self.term is not None:
+            self.term.end("the store was emptied or restored")
+
     def _age_s(self) -> float:
         return self._clock.monotonic_s() - self._renewed_s
 
     async def _call(self, call: Awaitable[T]) -> T:
-        """Await a call to the store, and log the start and the end of an outage."""
+        """Await a call to the store, and log the start of an outage."""
         try:
             result = await call
         except ConflictError:
@@ -192,10 +225,13 @@ class Election:
                 log.warning("cannot use the store", reason=str(error))
             self.error = str(error)
             raise
+        self.responded_s = self._clock.monotonic_s()
+        return result
+
+    def _clear_error(self) -> None:
         if self.error:
             log.info("the store is available again")
-        self.responded_s, self.error = self._clock.monotonic_s(), ""
-        return result
+        self.error, self._cannot_write = "", False
 
 
 async def _wait(event: asyncio.Event) -> None:
