@@ -62,12 +62,23 @@ class GroupHomes:
         """Say why this server must leave the group's machines alone, or return ""."""
         if self._host is None:
             return ""
+        if why := await self.elsewhere(spec):
+            return why
         try:
-            if not (why := await self.elsewhere(spec)):
-                await self._stays(spec)
+            is_new = await self._stays(spec) and await self._home(spec) is None
         except (NotFoundError, UnavailableError) as error:
             return f"the leader, server {self._host.name}, cannot use plugin {spec.instance.plugin}: {error}"
-        return why
+        return await self._partners_elsewhere(spec) if is_new else ""
+
+    async def _partners_elsewhere(self, spec: GroupSpec) -> str:
+        """Workers and their managers share a home. Otherwise no server could let the workers join."""
+        groups = await self._catalog.list(Kind.GROUP)
+        own = self._topology.place_of(spec, groups)
+        for place in self._topology.places(groups) if own.cluster else ():
+            is_partner = place.cluster == own.cluster and {place.role, own.role} == {Role.MANAGER, Role.WORKER}
+            if is_partner and (other := await self._stored(place.key)) and (why := await self.elsewhere(other)):
+                return why
+        return ""
 
     async def settle(self, spec: GroupSpec) -> None:
         """Store this server as the group's home, or remove the home if the group can move. Precedes all its actions.
