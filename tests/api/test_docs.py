@@ -48,8 +48,7 @@ def test_every_route_is_on_the_page() -> None:
 
 def test_every_metric_is_on_the_page() -> None:
     front = FrontDouble()
-    names = re.findall(
-        r"^# TYPE (skep_\S+)", exposition(MetricsSample(front.info(), ready=True)).decode(), re.MULTILINE
-    )
+    sample = MetricsSample(front.info(), ready=True, leader=front.leader_view())
+    names = re.findall(r"^# TYPE (skep_\S+)", exposition(sample).decode(), re.MULTILINE)
     assert len(names) >= 10
     assert [name for name in names if f"`{name}`" not in PAGE] == []

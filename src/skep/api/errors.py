@@ -72,7 +72,7 @@ def install(app: FastAPI) -> None:
     """Answer every error of `app` with a Problem."""
     app.add_exception_handler(SkepError, _on_skep_error)
     app.add_exception_handler(RequestValidationError, _on_bad_request)
-    app.add_exception_handler(HTTPException, _on_http_error)
+    app.add_exception_handler(HTTPException, on_http_error)
     app.add_middleware(Incidents)
 
 
@@ -144,7 +144,8 @@ def may_carry_stack(scope: Scope) -> bool:
     return scope.get("query_string") == b"large=true" or bool(scope.get("path", "").startswith("/v1/stacks/"))
 
 
-async def _on_http_error(request: Request, error: Exception) -> Response:
+async def on_http_error(request: Request, error: Exception) -> Response:
+    """The response for an HTTPException."""
     assert isinstance(error, HTTPException)
     reason, text = HTTP_PROBLEMS.get(error.status_code, ("Invalid", str(error.detail)))
     if error.status_code == 413 and may_carry_stack(request.scope):

@@ -3,6 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
+from dataclasses import replace
 
 from fastapi import APIRouter, Response
 from fastapi.responses import PlainTextResponse
@@ -14,7 +15,9 @@ from prometheus_client.registry import Collector
 from skep.api.control_plane_api import ControlPlaneApi, Info
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT
 from skep.api.events import newest_event
+from skep.api.leadership import Leadership
 from skep.model.dataclass import dataclass
+from skep.model.leadership import LeaderView
 from skep.model.views import ClusterView, KeyView
 
 ENGINE_STATES = ("answering", "silent", "lost", "unknown")
@@ -23,13 +26,14 @@ ENGINE_STATES = ("answering", "silent", "lost", "unknown")
 
 @dataclass(frozen=True, slots=True)
 class MetricsSample:
-    """The data for one scrape. A server that is not ready has only `info`."""
+    """The data for one scrape. A server that is not ready has only `info`, and `leader` if it shares a store."""
 
     info: Info
     ready: bool = False
     keys: tuple[KeyView, ...] = ()
     clusters: tuple[ClusterView, ...] = ()
     events: int = 0
+    leader: LeaderView | None = None
 
 
 _KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
@@ -44,7 +48,7 @@ _KEY_GAUGES: tuple[tuple[str, str, Callable[[KeyView], float]], ...] = (
 )
 
 
-def metrics_router(front: ControlPlaneApi) -> APIRouter:
+def metrics_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
     """GET /metrics. The text of 10,000 workloads takes a second, so a thread writes it, for one client at a time."""
     router, turn = APIRouter(tags=["health"], default_response_class=PlainTextResponse), asyncio.Lock()
 
@@ -52,7 +56,8 @@ def metrics_router(front: ControlPlaneApi) -> APIRouter:
     async def metrics() -> Response:
         """All metrics in the Prometheus text format."""
         async with turn:
-            text = await asyncio.to_thread(exposition, await _sample(front))
+            sample = replace(await _sample(front), leader=leadership.view() if leadership else None)
+            text = await asyncio.to_thread(exposition, sample)
         return Response(text, media_type=CONTENT_TYPE_PLAIN_0_0_4)
 
     return router
@@ -82,10 +87,20 @@ class _Once(Collector):
         labels = {"version": reading.info.version, "controller": reading.info.controller}
         yield InfoMetricFamily("skep_build", "Version and controller name of the server.", labels)
         yield GaugeMetricFamily("skep_ready", "1 if this server is the active controller.", float(reading.ready))
+        if reading.leader:
+            yield from _of_leadership(reading.leader)
         if reading.ready:
             yield from _of_keys(reading.keys)
             yield from _of_clusters(reading.clusters)
             yield CounterMetricFamily("skep_events", "Events since the state directory was created.", reading.events)
+
+
+def _of_leadership(view: LeaderView) -> Iterator[Metric]:
+    yield GaugeMetricFamily("skep_leader", "1 if this server holds the lease.", float(view.role == "leader"))
+    yield GaugeMetricFamily("skep_has_leader", "1 if this server knows of a leader.", float(bool(view.leader)))
+    yield GaugeMetricFamily("skep_term", "The latest term that this server has seen.", view.term)
+    if view.store_age_s is not None:
+        yield GaugeMetricFamily("skep_store_age_seconds", "Time since the store last responded.", view.store_age_s)
 
 
 def _of_keys(views: tuple[KeyView, ...]) -> Iterator[Metric]:

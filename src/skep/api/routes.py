@@ -31,7 +31,7 @@ from skep.user_text import decode
 # --- Health
 
 
-def health_router(front: ControlPlaneApi) -> APIRouter:
+def health_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
     """GET /healthz and /readyz."""
     router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
 
@@ -43,6 +43,8 @@ def health_router(front: ControlPlaneApi) -> APIRouter:
     @router.get("/readyz", operation_id="readyz", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
     async def readyz() -> str:
         """Returns 200 if this server is the active controller, otherwise 503."""
+        if leadership and (view := leadership.view()).role != "leader":
+            raise NotReadyError(f"this server is a follower, and {view.leader or 'no server'} leads")
         if not front.is_ready():
             raise NotReadyError("this server is not the active controller: it is starting, stopping or was replaced")
         return "ready\n"
@@ -184,7 +186,7 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None, leadership:
     app.add_middleware(BodyLimit)
     install(app)
     routers = _Routers(app, front, web, leadership)
-    app.include_lazily("", lambda: [health_router(front)])
+    app.include_lazily("", lambda: [health_router(front, leadership)])
     app.include_lazily("/submit", lambda: [_submit_router(front, routers.parser)])
     app.include_lazily("/status", lambda: [_reference_status_router(front)])
     app.include_lazily("/metrics", routers.metrics)
@@ -222,7 +224,7 @@ class _Routers:
     def metrics(self) -> list[APIRouter]:
         from skep.api.metrics import metrics_router
 
-        return [metrics_router(self._front)]
+        return [metrics_router(self._front, self._leadership)]
 
     def leader(self) -> list[APIRouter]:
         from skep.api.leader_routes import leader_router

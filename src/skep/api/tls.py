@@ -7,11 +7,11 @@ import socket
 import ssl
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 from weakref import WeakSet
 
 from starlette.types import ASGIApp
@@ -149,6 +149,16 @@ class ServerFiles:
     def stamps(self) -> Stamps:
         """A value that changes when any of the files does."""
         return stamps((self.cert, self.key, self.client_ca))
+
+
+class Trust(Protocol):
+    """The source of a listener's TLS context. `Certificates` explains the members."""
+
+    client_cas: frozenset[str]
+    replaced: Callable[[], None]
+
+    def context(self) -> ssl.SSLContext: ...
+    def look(self) -> None: ...
 
 
 class Certificates:
@@ -327,6 +337,11 @@ class TlsProtocol(LimitedProtocol):
         if self.tls_peer.role is Role.NONE:
             self.tell(self.tls_peer.bounds())
 
+    def connection_lost(self, exc: Exception | None) -> None:
+        """End this client's long poll, which a shutdown would no longer find."""
+        super().connection_lost(exc)
+        self.over.set()
+
     def on_headers_complete(self) -> None:
         if not self.is_trusted():
             self._disconnect()
@@ -379,7 +394,15 @@ class TlsServer:
 class TlsAcceptor:
     """Accepts connections and runs their handshakes. asyncio's own servers do not report failed handshakes."""
 
-    def __init__(self, certificates: Certificates, refusals: Refusals, handshake_s: float) -> None:
+    def __init__(
+        self,
+        certificates: Trust,
+        refusals: Refusals,
+        handshake_s: float,
+        prepare: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """`prepare` runs before each handshake."""
+        self._prepare = prepare
         self._certificates, self._refusals, self._handshake_s = certificates, refusals, handshake_s
         self._handshakes: set[asyncio.Task[None]] = set()
         self._open: WeakSet[TlsProtocol] = WeakSet()
@@ -454,6 +477,8 @@ class TlsAcceptor:
         self, connection: socket.socket, tell: Callable[[str], None], make: Callable[[], LimitedProtocol]
     ) -> None:
         loop = asyncio.get_running_loop()
+        if self._prepare:
+            await self._prepare()
         context = self._certificates.context()
         crowded = len(self._handshakes) > HANDSHAKES_MAX // 2
         await loop.connect_accepted_socket(

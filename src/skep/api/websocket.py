@@ -11,7 +11,7 @@ SEND_BYTES = 64 * 1024
 
 
 class WebSocketProtocol(WebSocketsSansIOProtocol):
-    """Puts the future `closed` into the scope's state. Its result says which side closed the connection.
+    """Puts `close_websocket` and the future `closed` into the scope's state. Its result says which side closed.
 
     ASGI reports a disconnect only after all earlier messages, which a route under back-pressure does not read.
     """
@@ -20,7 +20,7 @@ class WebSocketProtocol(WebSocketsSansIOProtocol):
         super().__init__(**options)
         self._upgraded_from = upgraded_from  # the TLS listener tracks its connections by weak references to these
         self._closed: asyncio.Future[str] = self.loop.create_future()
-        self.app_state = {**self.app_state, "closed": self._closed}
+        self.app_state = {**self.app_state, "closed": self._closed, "close_websocket": self.shutdown}
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)

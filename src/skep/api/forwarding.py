@@ -1,0 +1,202 @@
+"""Passes one request or WebSocket on to another server, and relays the response.
+
+Each attempt opens its own connection. A frozen server never finishes the handshake, so the caller knows that the
+request has not arrived, and may send it elsewhere.
+"""
+
+import asyncio
+import os
+import ssl
+import string
+from contextlib import suppress
+from io import BytesIO
+from typing import Any
+from urllib.parse import quote
+
+import aiohttp
+from starlette.types import Message, Receive, Scope, Send
+from yarl import URL
+
+from skep.api.access import Role
+from skep.model.dataclass import dataclass
+
+CLIENT, ROLE = "skep-client", "skep-role"
+"""The headers with the client's identity."""
+
+ACCEPT_STALE = "skep-accept-stale"
+"""Asks for a response even if the server does not lead."""
+
+MISDIRECTED = 421
+"""The status from a server that does not lead. It has done nothing."""
+
+SILENCE_S = 75.0
+"""Ends a read or a terminal if the network drops its connection. Longer than any long poll, heartbeat or ping."""
+
+_PASSED = (b"content-type", b"last-event-id")
+"""The only request headers that routes read. Keys and forged identities stay behind."""
+
+_DROPPED = (b"connection", b"transfer-encoding")
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """A client's request with its whole body. `gone` is done when the client has disconnected."""
+
+    scope: Scope
+    receive: Receive
+    send: Send
+    body: bytes
+    gone: "asyncio.Future[Any]"
+
+    @property
+    def is_read(self) -> bool:
+        return self.scope.get("method") in ("GET", "HEAD")
+
+    @property
+    def is_repeatable(self) -> bool:
+        """Whether sending it changes nothing. A terminal starts only with its first message."""
+        method, path = self.scope.get("method"), self.scope["path"]
+        is_preview = method == "POST" and (path == "/v1/check" or path.endswith("/plan"))
+        return self.is_read or is_preview or self.scope["type"] == "websocket"
+
+
+class _NoResponseError(Exception):
+    """Hides a connection error from aiohttp, which would send a DELETE again."""
+
+
+class Attempt:
+    """One attempt to forward a call. `run` may be cancelled at any time, and `finish` must follow it.
+
+    `may_have_arrived`: the other server may have acted on the request.
+    `is_misdirected`: the other server has replied that it does not lead.
+    `is_answered`: the client gets its response from this attempt. Otherwise `fault` says why not.
+    """
+
+    def __init__(self, call: Call, address: str, context: ssl.SSLContext, *, accepts_stale: bool) -> None:
+        self._call, self._address, self._context = call, address, context
+        state = call.scope["state"]
+        self._headers = {
+            name.decode(): text.decode("latin-1") for name, text in call.scope["headers"] if name in _PASSED
+        }
+        self._headers[CLIENT] = quote(state["peer"])
+        self._headers[ROLE] = (Role.ADMIN if state.get("may_change") is True else Role.VIEWER).value
+        if accepts_stale:
+            self._headers[ACCEPT_STALE] = "1"
+        self._unsent: list[Message] = []
+        self._is_terminal_open = False
+        self.may_have_arrived = self.is_misdirected = self.is_answered = False
+        self.fault = "it does not respond"
+
+    async def run(self, connect_s: float) -> None:
+        """Send the request, and relay a stream or a terminal until it ends."""
+        tracing = aiohttp.TraceConfig()
+        tracing.on_connection_create_end.append(self._on_connected)
+        silence_s = SILENCE_S if self._call.is_repeatable else None
+        try:
+            async with aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(ssl=self._context),
+                timeout=aiohttp.ClientTimeout(connect=connect_s, sock_read=silence_s),
+                skip_auto_headers=("Content-Type", "Accept-Encoding"),
+                trace_configs=[tracing],
+                middlewares=[_send_once],
+            ) as session:
+                await (self._request if self._call.scope["type"] == "http" else self._terminal)(session)
+        except (_NoResponseError, aiohttp.ClientError, OSError, ValueError) as error:
+            self.fault = _fault(error.__cause__ if isinstance(error, _NoResponseError) else error)
+
+    async def finish(self) -> None:
+        """Send the rest of the response. An interrupted stream or terminal ends as if the server had stopped."""
+        if self._is_terminal_open:
+            self._call.scope["state"]["close_websocket"]()
+        for message in self._unsent:
+            await self._call.send(message)
+
+    async def _on_connected(self, *_: object) -> None:
+        self.may_have_arrived = True
+
+    def _url(self) -> URL:
+        scope = self._call.scope
+        path, query = scope["raw_path"].decode(), quote(scope["query_string"], string.punctuation)
+        return URL.build(scheme="https", authority=self._address, path=path, query_string=query, encoded=True)
+
+    def _note_misdirected(self) -> None:
+        self.may_have_arrived, self.is_misdirected, self.fault = False, True, "the server there does not lead"
+
+    async def _request(self, session: aiohttp.ClientSession) -> None:
+        """Only streams are relayed in parts. Another response is read whole, so a client never gets half of it."""
+        call = self._call
+        body = BytesIO(call.body) if call.body else None
+        response = await session.request(
+            call.scope["method"], self._url(), headers=self._headers, data=body, allow_redirects=False
+        )
+        if response.status == MISDIRECTED:
+            self._note_misdirected()
+            return
+        headers = [(name.lower(), value) for name, value in response.raw_headers if name.lower() not in _DROPPED]
+        start = {"type": "http.response.start", "status": response.status, "headers": headers}
+        if response.content_type != "text/event-stream":
+            self._unsent = [start, {"type": "http.response.body", "body": await response.read()}]
+            self.is_answered = True
+            return
+        await call.send(start)
+        self._unsent, self.is_answered = [{"type": "http.response.body"}], True
+        async for part in response.content.iter_any():
+            await call.send({"type": "http.response.body", "body": part, "more_body": True})
+
+    async def _terminal(self, session: aiohttp.ClientSession) -> None:
+        """Pings get no pong, which would wait behind the input and block the output. The server needs none."""
+        try:
+            other = await session.ws_connect(self._url(), headers=self._headers, autoping=False, autoclose=False)
+        except aiohttp.WSServerHandshakeError as error:
+            if error.status == MISDIRECTED:
+                self._note_misdirected()
+            else:
+                self._unsent, self.is_answered = [{"type": "websocket.close"}], True
+            return
+        await self._call.send({"type": "websocket.accept"})
+        self._is_terminal_open = self.is_answered = True
+        sending = asyncio.create_task(self._relay_input(other))
+        try:
+            await self._relay_output(other)
+        finally:
+            sending.cancel()
+
+    async def _relay_output(self, other: aiohttp.ClientWebSocketResponse) -> None:
+        while True:
+            message = await other.receive(SILENCE_S)
+            if message.type in (aiohttp.WSMsgType.TEXT, aiohttp.WSMsgType.BINARY):
+                field = "text" if message.type is aiohttp.WSMsgType.TEXT else "bytes"
+                await self._call.send({"type": "websocket.send", field: message.data})
+            elif message.type is not aiohttp.WSMsgType.PING:
+                break
+        if message.type is aiohttp.WSMsgType.CLOSE and message.data == aiohttp.WSCloseCode.OK:
+            await self._call.send({"type": "websocket.close"})
+            self._is_terminal_open = False
+
+    async def _relay_input(self, other: aiohttp.ClientWebSocketResponse) -> None:
+        """A failed write ends only the input, because the command's last output may still be on its way."""
+        with suppress(aiohttp.ClientError, OSError):
+            while (message := await self._call.receive())["type"] != "websocket.disconnect":
+                if message.get("text") is not None:
+                    await other.send_str(message["text"])
+                elif message.get("bytes") is not None:
+                    await other.send_bytes(message["bytes"])
+
+
+async def _send_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    try:
+        return await send(request)
+    except (aiohttp.ClientError, OSError) as error:
+        raise _NoResponseError from error
+
+
+def _fault(error: BaseException | None) -> str:
+    if isinstance(error, TimeoutError):
+        return "it does not respond"
+    if isinstance(error, aiohttp.ClientSSLError):
+        return "the program there is not a server of this store"
+    if isinstance(error, aiohttp.ClientConnectorDNSError):
+        return "its host name is unknown"
+    if isinstance(error, aiohttp.ClientConnectorError) and error.errno:
+        return os.strerror(error.errno).lower()
+    return "its address is invalid" if isinstance(error, ValueError) else "the connection was lost"
