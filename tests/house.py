@@ -39,7 +39,8 @@ MAY_IMPORT = {
     "assembly": _CORE | {"infrakit"},
     "stores": _CORE | {"assembly"},
     "shared_server": _CORE | {"assembly", "stores"},
-    "daemon": _CORE | {"certificates", "assembly", "stores", "shared_server"},
+    "store_commands": _CORE | {"assembly", "stores"},
+    "daemon": _CORE | {"certificates", "assembly", "stores", "shared_server", "store_commands"},
     "state_manager": _CORE | {"daemon", "quick_imports"},
     "cli": _LIGHT | {"quick_imports"},
     "infrakit.cli": _LIGHT,
@@ -59,7 +60,8 @@ MAY_IMPORT_LATE = {
     "skep.cli.plugins": frozenset({"infrakit.cli"}),
     "skep.cli.leftovers": frozenset({"infrakit.cli"}),
     "skep.cli.output": frozenset({"model.errors"}),
-    "skep.cli.backup": frozenset({"store"}),
+    "skep.cli.backup": frozenset({"store", "store_commands"}),
+    "skep.cli.store": frozenset({"store_commands"}),
     "skep.cli.stack_files": frozenset({"specs", "model.errors"}),
 }
 """Modules of the command line that may import these layers inside their functions."""

@@ -31,8 +31,9 @@ from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
-from skep.ports import Engine, Engines
+from skep.ports import Engine, Engines, no_fence
 from skep.settings import Settings
+from skep.store.documents import require_open
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets
 from skep.stores import lock_state_dir, open_sqlite
@@ -67,7 +68,7 @@ def _raise_open_files_limit() -> None:
 def tear_down(settings: Settings) -> tuple[str, ...]:
     """Removes the controller's workloads, machines, networks, volumes and documents. Returns their descriptions.
 
-    Raises RefusedError while a server holds the state directory, because it would recreate them.
+    Raises RefusedError while a server holds the state directory or leads, because it would recreate them.
     """
     configure("warning", settings.log_format)
     return asyncio.run(_tear_down(settings))
@@ -102,6 +103,7 @@ async def _serve_alone(
     certificates: Certificates | None,
     stop: asyncio.Event,
 ) -> bool:
+    await require_open(store)
     host = await check_host(settings)
     secrets = await StoredSecrets.of(store, settings.state_dir / KEY_FILE)
     daemon = assemble(settings, stack, host, StoreAccess(store, secrets))
@@ -197,10 +199,16 @@ async def _serve_api(
 
 async def _tear_down(settings: Settings) -> tuple[str, ...]:
     from skep.controller.stacks.cluster import remove_all_objects  # noqa: PLC0415 - not needed to serve
+    from skep.store.copy import documents_of, write_all  # noqa: PLC0415
+    from skep.store_commands import hold_for_teardown  # noqa: PLC0415
 
     async with AsyncExitStack() as stack:
-        store = open_sqlite(settings, stack)
-        engines = engines_of(settings)
+        is_shared = settings.store.kind != "sqlite"
+        store, fence = (
+            await hold_for_teardown(settings, stack) if is_shared else (open_sqlite(settings, stack), no_fence)
+        )
+        await require_open(store)
+        engines = engines_of(settings, fence)
         stack.push_async_callback(engines.close)
         workloads = await remove_workloads(settings.clusters, engines, settings.controller)
         clock = SystemClock()
@@ -208,8 +216,7 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
         objects = await remove_all_objects(store, static, engines, clock)
         files = await FileInstances(file_instances(settings)).remove_everything()
         removed = (*workloads, *objects, *await _remove_machines(settings, engines), *files)
-        for document in await store.list(""):
-            await store.delete(document.key)
+        await write_all(store, dict.fromkeys(await documents_of(store)))
     return removed
 
 

@@ -20,6 +20,7 @@ from skep.ports import Secrets, SharedStore
 from skep.settings import Settings
 from skep.settings.store import with_port
 from skep.specs.endpoints import listen_address
+from skep.store.documents import require_open
 from skep.store.state_dir import KEY_BYTES, KEY_DOCUMENT, KEY_FILE, PEERS_DOCUMENT, StoredSecrets, host_id
 from skep.stores import open_shared
 
@@ -95,6 +96,7 @@ class SharedServer:
     async def _lead(self, term: Term) -> None:
         """Starts afresh from the store, exactly as after a restart."""
         store = TermStore(self._store, term)
+        await require_open(store)
         if await self.peer_secret() is None:
             await store.put(PEERS_DOCUMENT, secrets.token_bytes(KEY_BYTES), version=0)
         keyed = await StoredSecrets.of(store, self._settings.state_dir / KEY_FILE)

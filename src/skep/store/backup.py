@@ -1,16 +1,17 @@
 """Backs up and restores a state directory. A backup is a copy of the SQLite store, plus a table of small files."""
 
 import os
-from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path, PurePosixPath
 
 import apsw
 
 from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.store.sqlite import BUSY_TIMEOUT_MS, MIGRATIONS, check_library, copy_database, put_in_place
-from skep.store.state_dir import KEY_FILE, StateLock
+from skep.store.documents import CLOSED_PATH, refuse_closed
+from skep.store.sqlite import BUSY_TIMEOUT_MS, MIGRATIONS, check_library, copy_database, migrate, put_in_place
+from skep.store.state_dir import HOST_FILE, KEY_DOCUMENT, KEY_FILE, PEERS_DOCUMENT, StateLock
 
 STORE = "skep.db"
 KEPT = (KEY_FILE, "skep.toml", "certs/**/*", "m/*.tags.json")
@@ -18,13 +19,16 @@ KEPT = (KEY_FILE, "skep.toml", "certs/**/*", "m/*.tags.json")
 RESTORED_DOCUMENT = "restored"
 """Tells the next controller that the recorded pending actions are stale (controller/repository.py)."""
 
-_IGNORED_FILES = frozenset({"lock", "skep.toml"})
+_IGNORED_FILES = frozenset({HOST_FILE, "lock", "skep.toml"})
 """A state directory with only these files counts as empty."""
 _TABLE = "CREATE TABLE kept_file (path TEXT PRIMARY KEY NOT NULL, mode INTEGER NOT NULL, value BLOB NOT NULL) STRICT"
 _FORGET_CLUSTERS = """DELETE FROM document WHERE key LIKE 'cluster/%'
     AND 'spec/group/' || substr(key, length('cluster/') + 1) IN (SELECT key FROM document)"""
 """A Swarm may have been initialised after the backup, so skep asks its managers again."""
 _MAGIC = b"SQLite format 3\0"
+
+Files = Sequence[tuple[str, int, bytes]]
+"""The path, mode and content of each file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,22 +40,25 @@ class Copied:
     files: int
 
 
-def back_up(folder: Path, target: Path) -> Copied:
+def back_up(folder: Path, target: Path, store: Path | Mapping[str, bytes] | None = None) -> Copied:
     """Write a consistent copy of the state directory to `target` (0600), even while a server uses it.
 
-    Raises NotFoundError if there is no state, and RefusedError if `target` exists and is not a backup.
+    `store` is the SQLite file if it is elsewhere, or the documents of a shared store. Raises NotFoundError if there is
+    no state, and RefusedError if the store is closed, or `target` exists and is not a backup.
     """
     check_library(apsw.sqlite_lib_version())
-    store = folder / STORE
-    if not store.is_file():
-        raise NotFoundError(f"there is nothing to back up: {folder} contains no {STORE}; check --state-dir")
-    _check_target(target, store)
+    store = folder / STORE if store is None else store
+    if isinstance(store, Path) and not store.is_file():
+        flag = "--state-dir" if store == folder / STORE else "--store"
+        raise NotFoundError(f"there is nothing to back up: {store.parent} contains no {store.name}; check {flag}")
+    _check_target(target, store if isinstance(store, Path) else folder / STORE)
     with _io_errors(f"can't back up {folder} to {target}"):
         draft = target.with_name(f".{target.name}.draft")
         try:
-            with closing(_opened(store)) as source:
+            with closing(_opened(store) if isinstance(store, Path) else _in_memory(store)) as source:
                 copy_database(source, draft)
             with closing(_opened(draft)) as copy:
+                refuse_closed(copy.execute("SELECT value FROM document WHERE key = ?", (CLOSED_PATH,)).get)
                 files = _keep(copy, folder)
                 specs = _count(copy)
             put_in_place(draft, target)
@@ -60,30 +67,83 @@ def back_up(folder: Path, target: Path) -> Copied:
     return Copied(target, specs, files)
 
 
-def restore(source: Path, folder: Path, *, force: bool = False) -> Copied:
+def _in_memory(documents: Mapping[str, bytes]) -> apsw.Connection:
+    connection = apsw.Connection(":memory:")
+    migrate(connection)
+    rows = [(key, value, version) for version, (key, value) in enumerate(documents.items(), 1)]
+    connection.executemany("INSERT INTO document VALUES (?, ?, ?)", rows)
+    connection.execute("UPDATE fence SET writes = ?", (len(rows),))
+    return connection
+
+
+def restore(source: Path, folder: Path, store: Path | None = None, *, force: bool = False) -> Copied:
     """Restore a backup into a state directory. `force` overwrites existing state, but keeps the machines' folders.
 
-    Raises RefusedError and changes nothing if the directory is in use or not empty, or if the backup is invalid.
+    `store` is the SQLite file if it is elsewhere. Raises RefusedError and changes nothing if the directory is in use or
+    not empty, or if the backup is invalid.
     """
+    _check_source(source)
+    store = store or folder / STORE
+    with _io_errors(f"can't restore {source} to {folder}"), ExitStack() as stack:
+        for one in {folder.resolve(): folder, store.parent.resolve(): store.parent}.values():
+            one.mkdir(mode=0o700, parents=True, exist_ok=True)
+            stack.callback(StateLock(one).release)
+        _check_empty(folder, force)
+        if store.exists() and not force:
+            raise RefusedError(f"the store {store} exists: use --force to overwrite it")
+        draft = store.with_name(f".{store.name}.restored")
+        stack.callback(draft.unlink, missing_ok=True)
+        specs, files = _unpacked(source, draft)
+        write_files(folder, files, overwrite=True)
+        if os.geteuid() == 0:
+            owner = store.parent.stat()
+            os.chown(draft, owner.st_uid, owner.st_gid)
+        for suffix in ("-wal", "-shm"):
+            store.with_name(store.name + suffix).unlink(missing_ok=True)
+        put_in_place(draft, store)
+    return Copied(folder, specs, len(files))
+
+
+def unpack(source: Path, folder: Path) -> tuple[dict[str, bytes], Files]:
+    """The documents and files to restore from a backup. Uses the private directory `folder` for a draft."""
+    _check_source(source)
+    draft = folder / f".{STORE}.restored"
+    with _io_errors(f"can't restore {source}"):
+        try:
+            _, files = _unpacked(source, draft)
+            documents = read_store(draft)
+            if old_key := next((value for path, _, value in files if path == KEY_FILE), None):
+                documents.setdefault(KEY_DOCUMENT, old_key)
+            return documents, files
+        finally:
+            draft.unlink(missing_ok=True)
+
+
+def write_files(folder: Path, files: Files, *, overwrite: bool) -> int:
+    """Write a backup's files into the state directory, and return how many were written."""
+    with _io_errors(f"can't restore the files of {folder}"):
+        wanted = [one for one in files if overwrite or not (folder / one[0]).exists()]
+        for path, mode, value in wanted:
+            _write(folder, path, mode, value)
+    return len(wanted)
+
+
+def read_store(store: Path) -> dict[str, bytes]:
+    """The documents of a SQLite store, as they are on disk. Raises RefusedError for a backup or any other file."""
+    check_library(apsw.sqlite_lib_version())
+    with _io_errors(f"can't read {store}"):
+        if not store.is_file():
+            raise NotFoundError(f"there is no store {store}")
+        with closing(_checked(store, "store")) as connection:
+            if _is_backup(connection):
+                raise RefusedError(f"{store} is a backup, not a store: use `skep restore {store}`")
+            return dict(connection.execute("SELECT key, value FROM document WHERE key != ?", (PEERS_DOCUMENT,)))
+
+
+def _check_source(source: Path) -> None:
     check_library(apsw.sqlite_lib_version())
     if not source.is_file():
         raise NotFoundError(f"there is no file {source}")
-    with _io_errors(f"can't restore {source} to {folder}"):
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        lock = StateLock(folder)
-        try:
-            _check_empty(folder, force)
-            draft = folder / f".{STORE}.restored"
-            try:
-                done = _unpacked(source, draft, folder)
-                for name in (f"{STORE}-wal", f"{STORE}-shm"):
-                    (folder / name).unlink(missing_ok=True)
-                put_in_place(draft, folder / STORE)
-            finally:
-                draft.unlink(missing_ok=True)
-        finally:
-            lock.release()
-    return done
 
 
 def _check_target(target: Path, store: Path) -> None:
@@ -93,7 +153,7 @@ def _check_target(target: Path, store: Path) -> None:
         raise NotFoundError(f"there is no directory {target.parent}")
     if not target.exists():
         return
-    if target.samefile(store):
+    if store.exists() and target.samefile(store):
         raise RefusedError(f"{target} is the store itself: name another file")
     with target.open("rb") as file:
         if file.read(len(_MAGIC)) not in (_MAGIC, b""):
@@ -107,8 +167,8 @@ def _check_empty(folder: Path, force: bool) -> None:
         raise RefusedError(f"{folder} is not empty ({named}): use --force to overwrite its state")
 
 
-def _unpacked(source: Path, draft: Path, folder: Path) -> Copied:
-    """Extract the store to `draft`, and the other files to `folder`."""
+def _unpacked(source: Path, draft: Path) -> tuple[int, Files]:
+    """Extract the store to `draft`. Returns the number of specs, and the other files."""
     with closing(_checked(source)) as backup:
         copy_database(backup, draft)
     with closing(_opened(draft)) as copy:
@@ -117,33 +177,28 @@ def _unpacked(source: Path, draft: Path, folder: Path) -> Copied:
         copy.execute(_FORGET_CLUSTERS)
         copy.execute("UPDATE fence SET writes = writes + 1")
         copy.execute("INSERT OR REPLACE INTO document SELECT ?, x'31', writes FROM fence; COMMIT", (RESTORED_DOCUMENT,))
-        specs = _count(copy)
-    owner = folder.stat()
-    for path, mode, value in files:
-        _write(folder, path, mode, value)
-    if os.geteuid() == 0:
-        os.chown(draft, owner.st_uid, owner.st_gid)
-    return Copied(folder, specs, len(files))
+        return _count(copy), files
 
 
-def _checked(source: Path) -> apsw.Connection:
-    """Open a backup. Raises RefusedError if the file is damaged, too new or not a backup."""
+def _checked(source: Path, what: str = "backup") -> apsw.Connection:
+    """Open a backup or a store. Raises RefusedError if the file is damaged, too new or neither."""
     connection = apsw.Connection(str(source), flags=apsw.SQLITE_OPEN_READONLY)
+    advice = "restore it with that version" if what == "backup" else "use that version"
     try:
         (version,) = next(connection.execute("PRAGMA user_version"))
         tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE type = 'table'")}
         if not {"document", "fence"} <= tables:
-            raise RefusedError(f"{source} is not a skep backup")
+            raise RefusedError(f"{source} is not a skep {what}")
         if version > len(MIGRATIONS):
-            raise RefusedError(f"a newer skep wrote the backup {source}: restore it with that version")
+            raise RefusedError(f"a newer skep wrote the {what} {source}: {advice}")
         if [row[0] for row in connection.execute("PRAGMA integrity_check")] != ["ok"]:
-            raise RefusedError(f"the backup {source} is damaged")
+            raise RefusedError(f"the {what} {source} is damaged")
     except apsw.NotADBError as error:
         connection.close()
-        raise RefusedError(f"{source} is not a skep backup") from error
+        raise RefusedError(f"{source} is not a skep {what}") from error
     except apsw.CorruptError as error:
         connection.close()
-        raise RefusedError(f"the backup {source} is damaged") from error
+        raise RefusedError(f"the {what} {source} is damaged") from error
     except BaseException:
         connection.close()
         raise
@@ -166,9 +221,13 @@ def _keep(copy: apsw.Connection, folder: Path) -> int:
     return len(found)
 
 
-def _kept(copy: apsw.Connection) -> Sequence[tuple[str, int, bytes]]:
+def _is_backup(connection: apsw.Connection) -> bool:
+    return bool(list(connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'kept_file'")))
+
+
+def _kept(copy: apsw.Connection) -> Files:
     """The files in a backup. Unexpected paths are skipped, because the backup is untrusted input."""
-    if not list(copy.execute("SELECT 1 FROM sqlite_schema WHERE name = 'kept_file'")):
+    if not _is_backup(copy):
         return ()
     return [
         (path, mode & 0o755, value)

@@ -19,6 +19,7 @@ from skep.model.leadership import Home, Host
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
+from skep.ports import Store
 from skep.specs.canonical import from_json, to_json
 
 FORMAT = 1
@@ -188,12 +189,46 @@ class ReportedProblems:
     problems: tuple[tuple[str, ProblemView], ...] = ()
 
 
+CLOSED_PATH = "closed"
+
+
+@dataclass(frozen=True, slots=True)
+class Closed:
+    """Marks a store that nothing may act on: its copy from `copied_from` is unfinished, or its state has `moved_to`."""
+
+    copied_from: str = ""
+    moved_to: str = ""
+
+    @property
+    def why(self) -> str:
+        if not self.moved_to:
+            return f"the store holds an unfinished copy of {self.copied_from}. Repeat the copy or the restore"
+        return (
+            f"the state has moved to {self.moved_to}. Use --store {self.moved_to}. If that store is lost, copy this "
+            "older state to a new one with `skep store copy --force`"
+        )
+
+
+def refuse_closed(mark: bytes | None) -> None:
+    """Raise RefusedError unless the document at CLOSED_PATH is missing."""
+    if mark is not None:
+        raise RefusedError(decode(Closed, mark).why)
+
+
+async def require_open(store: Store) -> None:
+    """Raise RefusedError if the store is `Closed`."""
+    stored = await store.get(CLOSED_PATH)
+    refuse_closed(stored.value if stored else None)
+
+
 def event_path(seq: int) -> str:
     """The store path of an event. Paths sort by event number."""
     return f"event/{seq:020d}"
 
 
-def encode(document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems | Home) -> bytes:
+def encode(
+    document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems | Home | Closed,
+) -> bytes:
     """The bytes that `decode` reads."""
     return _encode(document)
 

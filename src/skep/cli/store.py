@@ -1,0 +1,30 @@
+"""The command `store copy`."""
+
+from __future__ import annotations
+
+from skep.cli.output import ServerErrors, emit
+from skep.cli.server import Flag, settings_of
+
+
+def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> None:
+    """Move skep's state to another store.
+
+    FROM and TO are each a state directory, a SQLite file, etcd://HOST:PORT,…/PREFIX or swarm://CLUSTER. Stop all
+    servers first. TO must be empty unless you pass --force. The copy is verified, and can be repeated if it is
+    interrupted. Afterwards servers refuse FROM, until you copy the state back. No container restarts.
+
+    \b
+    Examples:
+      skep store copy /var/lib/skep etcd://10.0.0.1,10.0.0.2,10.0.0.3 --store-tls /etc/skep/etcd
+      skep store copy swarm://main /var/lib/skep --cluster main=unix:///var/run/docker.sock
+    """
+    from skep.store_commands import copy_store  # noqa: PLC0415 - slow to import
+
+    with ServerErrors():
+        done = copy_store(settings_of(flags), source, target, force=force)
+    view = {"from": done.source, "to": done.target, "specs": done.specs, "documents": done.documents}
+    lines = [
+        f"copied {done.source} to {done.target}: {done.specs} spec{'s' * (done.specs != 1)}, verified",
+        f"Start skep with --store {done.target}. Servers now refuse {done.source}.",
+    ]
+    emit(view, form, lambda: lines)

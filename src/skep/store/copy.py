@@ -1,0 +1,101 @@
+"""Moves the documents of one store into another. The caller keeps servers away from both.
+
+The target is closed until its content is verified, and the source is closed before the target opens. Wherever a copy is
+interrupted, servers accept at most one of the two.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from itertools import islice
+
+from skep.model.dataclass import dataclass
+from skep.model.errors import NotFoundError, RefusedError, UnavailableError
+from skep.ports import Store
+from skep.store.documents import CLOSED_PATH, Closed, decode, encode
+from skep.store.state_dir import PEERS_DOCUMENT
+
+Documents = Mapping[str, bytes]
+
+WRITTEN_AT_ONCE = 1000
+
+_NO_STATE = ("secret/", "event/", "overview/")
+"""Any server writes these documents. A store that has no others counts as empty."""
+
+
+@dataclass(frozen=True, slots=True)
+class End:
+    """The source or target of a copy. `reread` returns its documents without using the caches of `store`."""
+
+    name: str
+    store: Store
+    reread: Callable[[], Awaitable[Documents]]
+
+
+async def documents_of(store: Store) -> dict[str, bytes]:
+    """All documents, except the secret of the store's own servers."""
+    return {one.key: one.value for one in await store.list("") if one.key != PEERS_DOCUMENT}
+
+
+def count_specs(paths: Collection[str]) -> int:
+    return sum(path.startswith("spec/") for path in paths)
+
+
+def require_state(name: str, documents: Documents) -> None:
+    """Raises NotFoundError for a store that no server has used."""
+    if not documents:
+        raise NotFoundError(f"the store {name} is empty: check its location")
+
+
+async def move(
+    source: End, target: End, additions: Callable[[Collection[str]], Documents], *, force: bool = False
+) -> Documents:
+    """Copy the source, close it, and return the target's documents. `additions` maps the paths to further documents.
+
+    Raises RefusedError and changes nothing if the source is closed or the target is in the way, unless `force` is set.
+    """
+    documents = await documents_of(source.store)
+    require_state(source.name, documents)
+    closed = _closed(documents.pop(CLOSED_PATH, None))
+    is_repeated = closed == Closed(moved_to=target.name) and _closed(await _mark(target)) == Closed(source.name)
+    if closed and not (is_repeated or (closed.moved_to and force)):
+        raise RefusedError(f"cannot copy {source.name}: {closed.why}")
+    documents |= additions(documents.keys())
+    await fill(target, documents, source.name, force=force)
+    await source.store.put(CLOSED_PATH, encode(Closed(moved_to=target.name)))
+    await target.store.delete(CLOSED_PATH)
+    return documents
+
+
+async def fill(target: End, documents: Documents, origin: str, *, force: bool = False) -> None:
+    """Replace the target's documents and verify them. The target stays closed until CLOSED_PATH is deleted."""
+    there = await documents_of(target.store)
+    closed = _closed(there.get(CLOSED_PATH))
+    is_obsolete = closed is not None and (not closed.moved_to or closed.moved_to == origin)
+    if not (force or is_obsolete or all(path.startswith(_NO_STATE) for path in there)):
+        raise RefusedError(f"the store {target.name} is not empty: use --force to replace its state")
+    wanted = {**documents, CLOSED_PATH: encode(Closed(origin))}
+    await target.store.put(CLOSED_PATH, wanted[CLOSED_PATH])
+    await write_all(target.store, dict.fromkeys(there.keys() - wanted.keys()))
+    await write_all(target.store, {path: value for path, value in documents.items() if there.get(path) != value})
+    found = await target.reread()
+    if wrong := sorted(path for path in found.keys() | wanted.keys() if found.get(path) != wanted.get(path)):
+        raise UnavailableError(f"document {wrong[0]} in {target.name} differs from the original. Run the command again")
+
+
+async def write_all(store: Store, changes: Mapping[str, bytes | None]) -> None:
+    """Write concurrently, so that the store can commit many changes together. None deletes a document."""
+    waiting = iter(changes.items())
+    while batch := list(islice(waiting, WRITTEN_AT_ONCE)):
+        writes = (store.delete(path) if value is None else store.put(path, value) for path, value in batch)
+        for outcome in await asyncio.gather(*writes, return_exceptions=True):
+            if isinstance(outcome, BaseException):
+                raise outcome
+
+
+async def _mark(end: End) -> bytes | None:
+    stored = await end.store.get(CLOSED_PATH)
+    return stored.value if stored else None
+
+
+def _closed(mark: bytes | None) -> Closed | None:
+    return None if mark is None else decode(Closed, mark)

@@ -1,0 +1,213 @@
+"""Implements `skep store copy`, `skep backup` and `skep restore` for the stores of the settings, without a server."""
+
+import asyncio
+import secrets
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from skep.assembly import engines_of
+from skep.clock import BootClock
+from skep.controller.election import POLL_S, Election
+from skep.controller.term import Term, TermStore
+from skep.logs import configure
+from skep.model.dataclass import dataclass
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, UnavailableError
+from skep.model.leadership import Candidate, Host
+from skep.model.nodes import GROUP_LABEL
+from skep.model.spec import Key, Kind
+from skep.ports import Fence, SharedStore, Store
+from skep.settings import Settings
+from skep.settings.store import StoreLocation, store_location
+from skep.store import backup, copy
+from skep.store.documents import CLOSED_PATH, homes_of_copied_groups, spec_path
+from skep.store.sqlite import SqliteStore
+from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
+from skep.stores import lock_state_dir, open_shared
+
+LEASE_S = 15.0
+"""The lease of a command. If the command is killed, servers wait this long."""
+
+
+# --- The lease
+
+
+@asynccontextmanager
+async def leading(store: SharedStore, location: StoreLocation, command: str) -> AsyncIterator[Term]:
+    """Hold the lease of a shared store, so that no server acts. Waits for the lease of a crashed server to expire.
+
+    Raises RefusedError if a server leads.
+    """
+    clock = BootClock()
+    election = Election(store, clock, Candidate(command, process=secrets.token_hex(8)), LEASE_S)
+    await election.refresh()
+    first, terms = election.lease, list[Term]()
+
+    async def lead(term: Term) -> None:
+        terms.append(term)
+        await term.ended.wait()
+
+    running = asyncio.create_task(election.run(lead), name="election")
+    try:
+        while not terms:
+            await asyncio.wait([running], timeout=POLL_S / 10)
+            holder = election.lease.holder
+            if running.done():
+                running.result()
+            if election.error:
+                raise UnavailableError(election.error)
+            if holder is not None and holder != election.me and election.lease != first:
+                raise RefusedError(f"the store {location} is in use by {holder.name}: stop all of its servers first")
+        yield terms[0]
+    finally:
+        running.cancel()
+        await asyncio.wait([running])
+
+
+async def _held(settings: Settings, stack: AsyncExitStack, command: str) -> copy.End:
+    """Open the store of the settings, and keep servers away from it until `stack` closes."""
+    location = settings.store
+    store: Store
+    if location.kind == "sqlite":
+        store = SqliteStore(Path(location.name), "--state-dir")
+        stack.push_async_callback(store.close)
+    else:
+        shared = open_shared(settings, stack)
+        store = TermStore(shared, await stack.enter_async_context(leading(shared, location, command)))
+    return copy.End(str(location), store, partial(_read, settings))
+
+
+async def _read(settings: Settings) -> copy.Documents:
+    """One consistent state of the store, over a new connection. Servers may be running."""
+    if settings.store.kind == "sqlite":
+        return await asyncio.to_thread(backup.read_store, Path(settings.store.name))
+    async with AsyncExitStack() as stack:
+        store = open_shared(settings, stack)
+        await store.refresh()
+        return await copy.documents_of(store)
+
+
+# --- skep store copy
+
+
+@dataclass(frozen=True, slots=True)
+class Moved:
+    """The result of a copy."""
+
+    source: str
+    target: str
+    specs: int
+    documents: int
+
+
+def copy_store(settings: Settings, source: str, target: str, *, force: bool = False) -> Moved:
+    """Move the state to another store. `settings` supply the TLS files, the key and the clusters."""
+    configure("error", settings.log_format)
+    ends = _located(settings, source, "FROM"), _located(settings, target, "TO")
+    return asyncio.run(_copy_store(*ends, _home_of(settings, ends[0].store), force))
+
+
+def _located(settings: Settings, text: str, argument: str) -> Settings:
+    """The settings with another store. A directory stands for its SQLite file."""
+    try:
+        location = store_location(text)
+    except ValueError as error:
+        raise InvalidError([Fault(str(error), argument)]) from error
+    if location.kind == "swarm" and location.name not in (one.name for one in settings.clusters):
+        message = f"there is no cluster {location.name}: add --cluster {location.name}=unix:///var/run/docker.sock"
+        raise InvalidError([Fault(message, argument)])
+    if location.kind == "sqlite" and (text.endswith("/") or Path(location.name).is_dir()):
+        location = replace(location, name=str(Path(location.name, backup.STORE)))
+    return replace(settings, store=location)
+
+
+def _home_of(settings: Settings, source: StoreLocation) -> Path:
+    """The state directory of the server that has used a SQLite store."""
+    path = Path(source.name)
+    return path.parent if path.name == backup.STORE and source != settings.store else settings.state_dir
+
+
+async def _copy_store(source: Settings, target: Settings, home: Path, force: bool) -> Moved:
+    _check_target(source.store, target.store)
+    copy.require_state(str(source.store), await _read(source))
+    async with AsyncExitStack() as stack:
+        origin = await _held(source, stack, "skep store copy")
+        destination = await _held(target, stack, "skep store copy")
+        if source.store.kind == "sqlite" and (home / KEY_FILE).exists():
+            await StoredSecrets.of(origin.store, home / KEY_FILE)
+        is_shared_now = source.store.kind == "sqlite" and target.store.kind != "sqlite"
+        additions = partial(homes_of_copied_groups, host=_host(source, home)) if is_shared_now else lambda paths: {}
+        documents = await copy.move(origin, destination, additions, force=force)
+    return Moved(origin.name, destination.name, copy.count_specs(documents), len(documents))
+
+
+def _check_target(source: StoreLocation, target: StoreLocation) -> None:
+    if source.kind == target.kind == "sqlite":
+        if Path(source.name).parent.resolve() == Path(target.name).parent.resolve():
+            raise RefusedError(f"{source} and {target} are in one directory: each store needs its own")
+    elif source == target:
+        raise RefusedError(f"cannot copy {source} to itself")
+    if target.kind == "sqlite" and (path := Path(target.name)).is_file() and path.stat().st_size:
+        backup.read_store(path)  # refuses other databases, before opening would add tables to them
+
+
+def _host(settings: Settings, home: Path) -> Host:
+    if not home.is_dir():
+        raise NotFoundError(f"there is no state directory {home}: name the server's with --state-dir")
+    return Host(host_id(home), settings.server_name)
+
+
+# --- skep backup and skep restore
+
+
+def back_up(settings: Settings, target: Path) -> backup.Copied:
+    """Back up the store, and the files of this server's state directory. Servers may be running."""
+    configure("error", settings.log_format)
+    if settings.store.kind == "sqlite":
+        return backup.back_up(settings.state_dir, target, Path(settings.store.name))
+    documents = asyncio.run(_read(settings))
+    copy.require_state(str(settings.store), documents)
+    return backup.back_up(settings.state_dir, target, documents)
+
+
+def restore(settings: Settings, source: Path, *, force: bool = False) -> backup.Copied:
+    """Restore a backup into the store, and its files into this server's state directory."""
+    configure("error", settings.log_format)
+    if settings.store.kind == "sqlite":
+        return backup.restore(source, settings.state_dir, Path(settings.store.name), force=force)
+    return asyncio.run(_restore_shared(settings, source, force))
+
+
+async def _restore_shared(settings: Settings, source: Path, force: bool) -> backup.Copied:
+    async with AsyncExitStack() as stack:
+        lock_state_dir(settings, stack)
+        documents, files = backup.unpack(source, settings.state_dir)
+        documents |= homes_of_copied_groups(documents.keys(), _host(settings, settings.state_dir))
+        target = await _held(settings, stack, "skep restore")
+        await copy.fill(target, documents, str(source), force=force)
+        written = backup.write_files(settings.state_dir, files, overwrite=force)
+        await target.store.delete(CLOSED_PATH)
+    return backup.Copied(settings.state_dir, copy.count_specs(documents), written)
+
+
+# --- skep down
+
+
+async def hold_for_teardown(settings: Settings, stack: AsyncExitStack) -> tuple[Store, Fence]:
+    """Take the lease of a shared store. Raises RefusedError if it is in use, or lives on machines that would go."""
+    lock_state_dir(settings, stack)
+    store = open_shared(settings, stack)
+    term = await stack.enter_async_context(leading(store, settings.store, "skep down"))
+    if settings.store.kind == "swarm":
+        engines = engines_of(settings)
+        stack.push_async_callback(engines.close)
+        for endpoint in next(one.endpoints for one in settings.clusters if one.name == settings.store.name):
+            group = (await engines.engine(endpoint).info()).labels.get(GROUP_LABEL)
+            if group and await store.get(spec_path(Key(Kind.GROUP, group))):
+                raise RefusedError(
+                    f"the store {settings.store} lives on machines of group {group}, which would be removed. Move it "
+                    f"first, with `skep store copy {settings.store} {settings.state_dir}`"
+                )
+    return TermStore(store, term), term.check
