@@ -95,6 +95,13 @@ class ResponseError(Exception):
     """The response is not valid HTTP."""
 
 
+class Response:
+    """A complete response. The names and values of its headers are in lower case."""
+
+    def __init__(self, status: int, headers: dict[bytes, bytes], body: bytes) -> None:
+        self.status, self.headers, self.body = status, headers, body
+
+
 def quoted(text: str) -> str:
     """Percent-encode one part of a URL."""
     raw = text.encode(errors="surrogateescape")
@@ -112,27 +119,29 @@ def write_request(method: str, path: str, body: object = None, headers: dict[str
     return head.encode("ascii") + content
 
 
-def exchange(connection: socket, request: bytes) -> tuple[int, bytes]:
-    """Send a request, and return the status and body of the response."""
-    try:  # noqa: SIM105 - contextlib is slow to import
+def exchange(connection: socket, request: bytes, receive: Callable[[int], bytes] | None = None) -> Response:
+    """Send a request, and read the response. `receive` replaces the connection's `recv`."""
+    try:
         connection.sendall(request)
-    except (BrokenPipeError, ConnectionResetError):
+    except TimeoutError:
+        raise
+    except OSError:
         pass  # the server may reject a request before reading all of it; its response gives the reason
-    return read_answer(connection.recv)
+    return read_answer(receive or connection.recv)
 
 
-def read_answer(receive: Callable[[int], bytes]) -> tuple[int, bytes]:
-    """Read the status and body from `receive`, which works like `socket.recv`. Raises AnswerError."""
+def read_answer(receive: Callable[[int], bytes]) -> Response:
+    """Read a response from `receive`, which works like `socket.recv`. Raises ResponseError."""
     source = _Source(receive)
     try:
         status, headers = _head(source)
-        return status, b"".join(_body(source, headers))
+        return Response(status, headers, b"".join(_body(source, headers)))
     except ValueError as error:
         raise ResponseError(str(error)) from error
 
 
-def read_stream(receive: Callable[[int], bytes]) -> tuple[int, Iterator[bytes]]:
-    """Read the status, and return the parts of the body as they arrive. Raises ValueError for invalid HTTP.
+def read_stream(receive: Callable[[int], bytes]) -> tuple[int, dict[bytes, bytes], Iterator[bytes]]:
+    """Read the status and headers, and return the parts of the body as they arrive. Raises ValueError for invalid HTTP.
 
     The size limit applies to each part, so the body may be endless.
     """
@@ -144,7 +153,7 @@ def read_stream(receive: Callable[[int], bytes]) -> tuple[int, Iterator[bytes]]:
             source.reset_limit()
             yield part
 
-    return status, parts()
+    return status, headers, parts()
 
 
 def _head(source: _Source) -> tuple[int, dict[bytes, bytes]]:

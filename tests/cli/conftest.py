@@ -12,7 +12,7 @@ from tests.cli.shell import Shell
 
 @pytest.fixture(autouse=True)
 def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
-    for name in ("SKEP_SOCKET", "SKEP_STATE_DIR", "SKEP_CONFIG", "SKEP_DEBUG"):
+    for name in ("SKEP_SERVER", "SKEP_CERT_PATH", "SKEP_SOCKET", "SKEP_STATE_DIR", "SKEP_CONFIG", "SKEP_DEBUG"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setenv("NO_COLOR", "")  # set, so that it is as before afterwards, whatever --no-color makes of it
     monkeypatch.setenv("INFRAKIT_PLUGINS_DIR", str(tmp_path / "no-plugins"))

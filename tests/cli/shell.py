@@ -29,11 +29,7 @@ class Shell:
     socket: Path
 
     def skep(self, *arguments: str) -> Result:
-        """In this process: quick, without a terminal or standard input."""
-        out, err = io.StringIO(), io.StringIO()
-        with redirect_stdout(out), redirect_stderr(err):
-            code = exit_code([*arguments, "--socket", str(self.socket)])
-        return Result(code, out.getvalue(), err.getvalue())
+        return run_skep(*arguments, "--socket", str(self.socket))
 
     def process(self, *arguments: str, given: bytes = b"", environ: Mapping[str, str] | None = None) -> Result:
         """In a process of its own, which finds its server by the environment alone."""
@@ -49,6 +45,14 @@ class Shell:
 
     def environ(self, more: Mapping[str, str] | None = None) -> dict[str, str]:
         return {**os.environ, "SKEP_SOCKET": str(self.socket), "TZ": "UTC", **(more or {})}
+
+
+def run_skep(*arguments: str) -> Result:
+    """In this process: quick, without a terminal or standard input."""
+    out, err = io.StringIO(), io.StringIO()
+    with redirect_stdout(out), redirect_stderr(err):
+        code = exit_code(list(arguments))
+    return Result(code, out.getvalue(), err.getvalue())
 
 
 def exit_code(arguments: list[str]) -> int:

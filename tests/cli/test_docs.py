@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import certs, nodes, plugins, stack_tables, status, tables
+from skep.cli import certs, leader, nodes, plugins, stack_tables, status, tables
 from skep.cli.commands import COMMANDS
 from skep.cli.output import Table
 from skep.cli.tables import PROBLEM_STATES
@@ -36,6 +36,7 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
         status.engines({"engines": []}),
         plugins.plugins([]),
         certs.certificates([]),
+        leader.table([]),
     ],
 )
 def test_the_columns_of_clusters_plugins_and_certificates_are_listed(table: Table) -> None:

@@ -53,7 +53,8 @@ def test_an_answer_is_read_as_the_standard_library_reads_it(
         "end": b"\r\n" + body,
     }
     raw = head + framed[framing]
-    assert read_answer(_pieces(raw, cuts)) == _by_library(raw) == (int(head[9:12]), body)
+    response = read_answer(_pieces(raw, cuts))
+    assert (response.status, response.body) == _by_library(raw) == (int(head[9:12]), body)
 
 
 def _by_library(raw: bytes) -> tuple[int, bytes]:

@@ -9,7 +9,7 @@ import click
 
 import skep
 from skep.blocking_http import quoted
-from skep.cli.client import Client, socket_path
+from skep.cli.client import Client, find_client
 from skep.cli.commands import ALIASES, COMMANDS, SECTIONS, Command, Parameter
 from skep.cli.output import Failure, plain, say
 from skep.cli.tables import objects
@@ -271,7 +271,8 @@ def completion(shell: str) -> None:
 def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
     """Names of this kind (group, workload, key, cluster) with the prefix `begun`. Empty if no server responds."""
     try:
-        client = Client(socket_path(values.get("socket"), values.get("state_dir")))
+        client = find_client(values)
+        client.on_stale = lambda _: None
         if kind == "service":
             stacks = [view for view in client.get("/v1/stacks", ASK_S) if view["name"] == values.get("name")]
             names = [plain(member["slot"]) for view in stacks for member in view["members"]]

@@ -1,4 +1,4 @@
-"""Finds the server's unix socket and calls the API on it."""
+"""Finds the server, and calls the API on its unix socket."""
 
 from __future__ import annotations
 
@@ -8,26 +8,66 @@ import os
 from _socket import AF_UNIX, SOCK_STREAM, socket
 
 from skep.blocking_http import ResponseError, exchange, read_json, write_request
-from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal
+from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, age
 from skep.discovery import NoHomeError, default_state_dir
 from skep.user_text import decode, space_hint
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
     from os import PathLike
     from typing import Any
+
+    from skep.blocking_http import Response
 
 
 TIMEOUT_S = 30.0
 """Requests only store or read. The server does the slow work afterwards."""
 
+OUTAGE_S_MAX = 20.0
+"""Time allowed for a server to restart, or for another one to take over after a crash."""
+
+UNKNOWN_OUTCOME = "The change may or may not have been made. Check `skep events` before you run the command again."
+
+
+class UnusableError(OSError):
+    """A server cannot be used, and waiting will not help."""
+
+
+def is_outage(error: Failure) -> bool:
+    """Whether a read may succeed after a restart or a change of leader."""
+    return error.status == 503 if isinstance(error, Refusal) else isinstance(error, NoServer | ConnectionLost | Stale)
+
+
+def stale_age_s(headers: Mapping[bytes, bytes]) -> float | None:
+    """The age of a response that was given while no server leads. None for a current response."""
+    if b"skep-stale" not in headers:
+        return None
+    text = headers[b"skep-stale"]
+    return float(text) if text.replace(b".", b"", 1).isdigit() else 0.0
+
+
+def stale_text(age_s: float) -> str:
+    """Describes a stale response."""
+    return f"no server leads, and this data is {age(age_s)} old"
+
 
 class Client:
-    """One request per connection; answers are parsed JSON."""
+    """Calls the server on the unix socket `path`. One request per connection; answers are parsed JSON.
+
+    `on_stale` gets the age of each stale response. By default it warns once.
+    `source` changes when the responses begin to come from another leader, or from none.
+    """
+
+    is_local = True
+    would_block: tuple[type[OSError], ...] = (BlockingIOError,)
+    """The errors of a non-blocking connection that is not ready."""
 
     def __init__(self, path: str | PathLike[str]) -> None:
         self.path = path
+        self.on_stale: Callable[[float], None] = self._warn
+        self.source: object = None
+        self._has_warned = False
 
     def get(self, path: str, timeout_s: float = TIMEOUT_S) -> Any:
         return self._call("GET", path, None, timeout_s)
@@ -38,40 +78,89 @@ class Client:
     def delete(self, path: str) -> Any:
         return self._call("DELETE", path, None, TIMEOUT_S)
 
+    def each(self) -> list[Client]:
+        """A separate client for each server."""
+        return [self]
+
+    def flags(self) -> list[str]:
+        """The options that lead another command to the same servers."""
+        return ["--socket", str(self.path)]
+
+    def move_on(self) -> None:
+        """Try another server first from now on, if there is one."""
+
     def _call(self, method: str, path: str, body: object, timeout_s: float) -> Any:
-        """Raises NoServer, Refusal or ConnectionLost, or a plain Failure for other errors such as a timeout."""
-        connection = socket(AF_UNIX, SOCK_STREAM)
-        connection.settimeout(timeout_s)
+        """Raises NoServer, Refusal or ConnectionLost, or a plain Failure for errors that waiting does not mend."""
+        is_read = method == "GET" or path.partition("?")[0].endswith(("/v1/check", "/plan"))
+        response = self._exchange(write_request(method, path, body), is_read, timeout_s)
+        answer = self.decode(response.status, response.body)
+        self.note_headers(response.headers)
+        return answer
+
+    def _exchange(self, request: bytes, is_read: bool, timeout_s: float) -> Response:
+        connection = self.connect(timeout_s)
         try:
-            self.connect(connection)
-            status, text = exchange(connection, write_request(method, path, body))
+            return exchange(connection, request)
         except (OSError, ResponseError) as error:
-            raise self.failure(error, timeout_s) from error
+            failure = self.failure(error, timeout_s)
+            if not is_read and isinstance(failure, ConnectionLost):
+                failure = ConnectionLost(f"{failure}\n{UNKNOWN_OUTCOME}")
+            raise failure from error
         finally:
             connection.close()
-        return self.decode(status, text)
+
+    def note_headers(self, headers: Mapping[bytes, bytes]) -> None:
+        """Update `source`, and report a stale response."""
+        age_s = stale_age_s(headers)
+        self.source = headers.get(b"skep-leader"), age_s is None
+        if age_s is not None:
+            self.on_stale(age_s)
+
+    def _warn(self, age_s: float) -> None:
+        if not self._has_warned:
+            self._has_warned = True
+            Failure(f"warning: {stale_text(age_s)}. See `skep leader`").show()
 
     def failure(self, error: Exception, timeout_s: float) -> Failure:
         """The message for an error of the connection, or for a response that is not HTTP."""
         if isinstance(error, TimeoutError):
-            return Failure(f"the server at {self.path} did not respond within {timeout_s:g} s")
+            return ConnectionLost(f"the server at {self.path} did not respond within {timeout_s:g} s")
         if isinstance(error, OSError):
             return ConnectionLost(f"lost the connection to the server at {self.path}: {error or type(error).__name__}")
         return Failure(f"the process at {self.path} is not a skep server: {error}")
 
-    def connect(self, connection: socket) -> None:
-        """Connect a new unix socket to the server. Raises NoServer if no process listens."""
+    def connect(self, timeout_s: float) -> socket:
+        """A new connection with this timeout. Raises NoServer if no server listens."""
         try:
-            connection.connect(str(self.path))
+            return self.open(timeout_s)
         except PermissionError as error:
             raise Failure(f"permission denied for {self.path}: run this as the user that runs the server") from error
-        except TimeoutError:
-            raise
+        except TimeoutError as error:
+            raise self.failure(error, timeout_s) from error
         except OSError as error:
             raise NoServer(
                 f"cannot reach the server at {self.path} ({error.strerror or error}): "
                 "start it with `skep serve`, or set its socket with --socket or SKEP_SOCKET"
             ) from error
+
+    def open(self, timeout_s: float) -> socket:
+        """Like `connect`, but raises OSError."""
+        connection = socket(AF_UNIX, SOCK_STREAM)
+        connection.settimeout(timeout_s)
+        try:
+            connection.connect(str(self.path))
+        except OSError:
+            connection.close()
+            raise
+        return connection
+
+    def explained(self, error: Exception) -> Exception:
+        """An error of a new connection, in words for the user."""
+        return error
+
+    def receiver(self, connection: socket, timeout_s: float) -> Callable[[int], bytes]:
+        """The function that reads a stream from the connection that `connect` has just returned."""
+        return connection.recv
 
     def decode(self, status: int, text: bytes) -> Any:
         """Parse the body of a response. Raises Refusal for an error status."""
@@ -88,6 +177,20 @@ class Client:
 
 SOCKET_NAME = "skep.sock"
 CONFIG_NAME = "skep.toml"
+
+
+def find_client(options: Mapping[str, Any], environ: Mapping[str, str] = os.environ) -> Client:
+    """The client for a command's connection options. Any flag overrides SKEP_SERVER, which overrides SKEP_SOCKET."""
+    servers, socket, folder = (options.get(name) for name in ("server", "socket", "state_dir"))
+    if servers is not None and (socket or folder):
+        raise Failure(f"--server and {'--socket' if socket else '--state-dir'} cannot be combined")
+    if servers is None and not socket and not folder:
+        servers = environ.get("SKEP_SERVER") or None
+    if servers is None:
+        return Client(socket_path(socket, folder, environ))
+    from skep.cli.server_list import named_servers  # noqa: PLC0415 - slow to import
+
+    return named_servers(servers, options.get("cert_path") or environ.get("SKEP_CERT_PATH", ""))
 
 
 def state_dir(environ: Mapping[str, str], uid: int) -> str:

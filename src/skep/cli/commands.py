@@ -161,6 +161,15 @@ class Command:
 
 
 CONNECTION = (
+    Parameter(
+        "server",
+        "--server",
+        metavar="URL,…",
+        help="Servers to try, each https://HOST:PORT or unix://PATH. [env: SKEP_SERVER]",
+    ),
+    Parameter(
+        "cert_path", "--cert-path", metavar="PATH", help="Directory of the client certificate. [env: SKEP_CERT_PATH]"
+    ),
     Parameter("socket", "--socket", metavar="PATH", help="Socket of the server. [env: SKEP_SOCKET]"),
     Parameter("state_dir", "--state-dir", metavar="PATH", help="State directory of the server. [env: SKEP_STATE_DIR]"),
     Parameter("no_color", "--no-color", switch=True, help="Disable colours. [env: NO_COLOR]"),
@@ -593,6 +602,9 @@ COMMANDS = (
         CONFIRMED,
         WHY_FOR_EVENT,
         OUTPUT,
+    ),
+    Command(
+        "leader", "leader:leader", Parameter("action", metavar="[take]", choices=("take",), required=False), OUTPUT
     ),
     Command("plugin ls", "plugins:ls", OUTPUT, client=False),
     Command("plugin start", "plugins:start", PLUGINS_TO_START, client=False, passes_on="flags"),

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from _socket import AF_UNIX, SHUT_RDWR, SOCK_STREAM, socket
+from _socket import SHUT_RDWR, socket
 
 from skep.blocking_http import read_json, read_stream, write_request
+from skep.cli.client import stale_age_s
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,22 +22,21 @@ class EventStream:
     """Yields the type and the parsed data of each event. An event without a type is a "message".
 
     Each iteration opens a connection, and resumes after the last event that had an ID. It raises the same errors as
-    the requests of `Client`.
+    the requests of `Client`. `stale_s` is the age of the data if no server led when the connection was opened.
     """
 
     def __init__(
         self, client: Client, path: str, timeout_s: float = SILENCE_S, parse: Callable[[bytes], Any] = read_json
     ) -> None:
         self.last_id = ""
+        self.stale_s: float | None = None
         self._client, self._path, self._timeout_s, self._parse = client, path, timeout_s, parse
         self._connection: socket | None = None
         self.closed = False
 
     def __iter__(self) -> Iterator[tuple[str, Any]]:
-        self._connection = connection = socket(AF_UNIX, SOCK_STREAM)
-        connection.settimeout(self._timeout_s)
+        self._connection = connection = self._client.connect(self._timeout_s)
         try:
-            self._client.connect(connection)
             if not self.closed:
                 yield from self._read(connection)
         except (OSError, ValueError) as error:
@@ -50,16 +50,20 @@ class EventStream:
         self.closed = True
         try:
             if self._connection is not None:
-                self._connection.shutdown(SHUT_RDWR)
+                socket.shutdown(self._connection, SHUT_RDWR)  # a TLS socket's own method is not safe during a read
         except OSError:
             pass  # not connected
 
     def _read(self, connection: socket) -> Iterator[tuple[str, Any]]:
-        headers = {"Accept": "text/event-stream"} | ({"Last-Event-ID": self.last_id} if self.last_id else {})
-        connection.sendall(write_request("GET", self._path, headers=headers))
-        status, parts = read_stream(connection.recv)
+        asked = {"Accept": "text/event-stream"} | ({"Last-Event-ID": self.last_id} if self.last_id else {})
+        connection.sendall(write_request("GET", self._path, headers=asked))
+        status, headers, parts = read_stream(self._client.receiver(connection, self._timeout_s))
+        self.stale_s = stale_age_s(headers)
+        if status == 503:
+            self._client.move_on()
         if status >= 400:
             self._client.decode(status, b"".join(parts))
+        self._client.note_headers(headers)
         for fields in split_events(parts):
             if b"id" in fields:
                 self.last_id = fields[b"id"].decode()

@@ -10,7 +10,7 @@ import signal
 import socket
 import termios
 import tty as terminal_modes
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
@@ -71,8 +71,7 @@ def exec_command(
     # In `skep exec web -- cat log | less`, the keyboard belongs to less.
     stdin = interactive or tty or not has_keyboard or not command
     start = {"command": command, "tty": tty, "stdin": stdin, "user": user, "workdir": workdir}
-    with socket.socket(socket.AF_UNIX) as connection, _handled_signals() as signals:
-        client.connect(connection)
+    with closing(client.connect(SILENCE_S)) as connection, _handled_signals() as signals:
         session = _Session(client, connection, name, {**start, "env": _variables(environment)})
         last = session.run(signals)
     if last["type"] == "error":
@@ -94,7 +93,7 @@ def _variables(words: Sequence[str]) -> list[str]:
 class _Session:
     """One WebSocket. A single loop serves both directions, so that blocked input never stops the output."""
 
-    def __init__(self, client: Client, connection: socket.socket, name: str, start: dict[str, Any]) -> None:
+    def __init__(self, client: Client, connection: socket.SocketType, name: str, start: dict[str, Any]) -> None:
         from websockets.client import ClientProtocol  # noqa: PLC0415 - slow to import
         from websockets.uri import parse_uri  # noqa: PLC0415
 
@@ -152,7 +151,7 @@ class _Session:
     def _send(self) -> None:
         try:
             self._unsent = self._unsent[self._socket.send(self._unsent) :]
-        except BlockingIOError:
+        except self._client.would_block:
             return
         except OSError:  # the server's last messages may still be unread
             self._unsent, self._reads_stdin = b"", False
@@ -160,13 +159,16 @@ class _Session:
     def _receive(self) -> None:
         from websockets.frames import Frame, Opcode  # noqa: PLC0415 - slow to import
 
-        data = b""
-        with suppress(ConnectionError):
+        try:
             data = self._socket.recv(4 * CHUNK)
+        except self._client.would_block:  # only a part of a TLS record has arrived
+            return
+        except OSError:
+            data = b""
         self._protocol.receive_data(data)
         for event in self._protocol.events_received():
             if not isinstance(event, Frame):
-                self._on_handshake()
+                self._on_handshake(event)
             elif event.opcode is Opcode.BINARY:
                 _write(STDERR if event.data[0] == STDERR else STDOUT, memoryview(event.data)[1:])
             elif event.opcode is Opcode.TEXT:
@@ -177,7 +179,9 @@ class _Session:
             note = "; the command may still be running" if self._requested else ""
             raise ConnectionLost(f"lost the connection to the server at {self._client.path}: {reason}{note}")
 
-    def _on_handshake(self) -> None:
+    def _on_handshake(self, response: Any) -> None:
+        if response.status_code in (403, 503):
+            self._client.decode(response.status_code, bytes(response.body))
         if self._protocol.handshake_exc is not None:
             raise Failure(f"the server at {self._client.path} does not support exec: upgrade and restart it")
         self._queue("start", **self._start, **_window_size())

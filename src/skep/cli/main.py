@@ -98,12 +98,12 @@ def _code(command: Command, act: Callable[[], int | None]) -> int:
 def _call(command: Command, values: dict[str, Any]) -> int | None:
     if not command.client:
         return command.load()(**command.fixed, **values)
-    from skep.cli.client import Client, socket_path  # noqa: PLC0415 - only clients of the server need it
+    from skep.cli.client import find_client  # noqa: PLC0415 - only clients of the server need it
 
-    socket, folder, no_color = (values.pop(name) for name in ("socket", "state_dir", "no_color"))
-    if no_color:
+    options = {one.name: values.pop(one.name) for one in commands.CONNECTION}
+    if options["no_color"]:
         os.environ["NO_COLOR"] = "1"  # rich reads this variable too
-    return command.load()(Client(socket_path(socket, folder)), **command.fixed, **values)
+    return command.load()(find_client(options), **command.fixed, **values)
 
 
 if __name__ == "__main__":

@@ -7,7 +7,8 @@ import time
 
 from skep.blocking_http import quoted
 from skep.cli import tables
-from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, emit, flush, plain, say, show_whole
+from skep.cli.client import is_outage
+from skep.cli.output import Failure, Table, age, emit, flush, plain, say, show_whole
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -153,14 +154,15 @@ def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
 
 def _poll(client: Client, node: View) -> tuple[View, str]:
     """Fetch the node again. During an outage, return it unchanged with the error."""
+    from skep.cli.wait import outage_text, reject_stale  # noqa: PLC0415 - slow to import
+
+    client.on_stale = reject_stale
     try:
         found = client.get(f"/v1/nodes?cluster={quoted(node['cluster'])}")
-    except (NoServer, ConnectionLost):
-        return node, f"cannot reach the server at {client.path}: waiting for it"
-    except Refusal as refusal:
-        if refusal.status != 503:
+    except Failure as error:
+        if not is_outage(error):
             raise
-        return node, str(refusal)
+        return node, outage_text(client, error)
     if found["errors"]:
         return node, found["errors"][0]
     for one in found["nodes"]:

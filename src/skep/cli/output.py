@@ -31,11 +31,15 @@ class Failure(Exception):  # noqa: N818 - a message for the user
 
 
 class NoServer(Failure):
-    """No process listens on the socket."""
+    """No server could be reached. No change was sent."""
 
 
 class ConnectionLost(Failure):
-    """The connection closed before the response was complete. The request may have taken effect."""
+    """The connection closed or timed out before the response was complete. The request may have taken effect."""
+
+
+class Stale(Failure):
+    """The response is from a time when a server last led, and the command needs current data."""
 
 
 class Refusal(Failure):

@@ -27,7 +27,7 @@ from skep.cli.output import (
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Sequence
     from typing import Any
 
     from skep.cli.client import Client
@@ -199,9 +199,6 @@ def engines(view: View) -> Table:
 
 # --- events, logs
 
-LISTEN_S = 25.0
-"""Duration of one long poll."""
-
 
 def events(client: Client, follow: bool, since: tuple[int, float], form: str) -> None:
     """List events, oldest first.
@@ -254,8 +251,12 @@ def _read(client: Client, key: str, since: tuple[int, float]) -> list[dict[str, 
 
 def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> None:
     """Print events as they happen, until interrupted."""
-    columns = _EventColumns()
-    for batch in _poll_events(client, key, since):
+    from skep.cli.event_polls import poll_events  # noqa: PLC0415 - only --follow needs it
+
+    columns, (number, ago_s) = _EventColumns(), since
+    earliest_s = time.time() - ago_s if ago_s else 0.0
+    for polled in poll_events(client, number, lambda after: _query(key, after), lambda all: _select(client, key, all)):
+        batch = [found for found in polled if found["atSeconds"] >= earliest_s]
         for found, line in zip(batch, columns.lines(batch), strict=True):
             if form == "json":
                 from json import dumps  # noqa: PLC0415
@@ -267,17 +268,6 @@ def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> No
             else:
                 say(line)
         flush()
-
-
-def _poll_events(client: Client, key: str, since: tuple[int, float]) -> Iterator[list[dict[str, Any]]]:
-    number, ago_s = since
-    earliest_s = time.time() - ago_s if ago_s else 0.0
-    wait_s = 0.0
-    while True:
-        if batch := client.get(f"{_query(key, number)}&wait_s={wait_s:g}", LISTEN_S + 10):
-            number = batch[-1]["seq"]
-            yield [found for found in _select(client, key, batch) if found["atSeconds"] >= earliest_s]
-        wait_s = LISTEN_S
 
 
 def _query(key: str, number: int) -> str:

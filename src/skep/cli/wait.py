@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from skep.blocking_http import quoted, read_json
 from skep.cli.apply import STACK_START, read_specs
-from skep.cli.client import Client
-from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Table, age, localised, moment, plain
+from skep.cli.client import OUTAGE_S_MAX, Client, is_outage, stale_text
+from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, age, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
 from skep.cli.tables import objects, rollback_detail, service_state, state_of, troubled_services
 
@@ -127,7 +127,7 @@ class CompetingChanges:
         if self._known.get(key, (0, ""))[0] != newest:
             try:
                 history = self._client.get(f"/v1/{view['kind']}s/{quoted(view['name'])}/history")
-            except (Refusal, NoServer, ConnectionLost):  # the object or the server is gone; the next poll shows which
+            except (Refusal, NoServer, ConnectionLost, Stale):  # the next poll shows what is gone
                 return ""
             self._known[key] = newest, rival(history, generation, count=count, gone=gone)
         return self._known[key][1]
@@ -178,10 +178,6 @@ def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
 
 POLL_S = 0.3
 """Short enough to look live. Each poll refreshes observations older than a second."""
-
-OUTAGE_S_MAX = 10.0
-"""Time allowed for a server restart."""
-
 
 NOT_YET_STABLE = "checking that it stays up"
 """A crashing container also looks ready between its start and its exit (W54)."""
@@ -330,29 +326,51 @@ def _rollback_reason(goal: Goal, view: View) -> str:
 
 
 def _read(client: Client, deadline_s: float, progress: Progress) -> dict[str, View]:
-    """Fetch all views. Retries briefly while the server is unreachable."""
-    give_up_s = min(deadline_s, time.monotonic() + OUTAGE_S_MAX)
+    """Fetch all views. Retries briefly while no server responds, and until the deadline while none leads."""
+    give_up_s = math.inf
     while True:
         try:
             return views_of(client)
-        except (NoServer, ConnectionLost):
-            if time.monotonic() >= give_up_s:
+        except Failure as error:
+            if not is_outage(error):
                 raise
-            progress.say(f"cannot reach the server at {client.path}: waiting for it")
+            give_up_s = math.inf if isinstance(error, Stale) else min(give_up_s, time.monotonic() + OUTAGE_S_MAX)
+            if time.monotonic() >= min(give_up_s, deadline_s):
+                raise
+            progress.say(outage_text(client, error))
             time.sleep(POLL_S)
+
+
+def outage_text(client: Client, error: Failure) -> str:
+    """The progress message for an outage. It has no age, so that it is printed once."""
+    if isinstance(error, Stale):
+        return "no server leads: waiting for a leader"
+    if isinstance(error, Refusal):
+        return plain(str(error))
+    if len(client.each()) > 1:
+        return "cannot reach any server: waiting for one"
+    return f"cannot reach the server at {client.path}: waiting for it"
+
+
+def reject_stale(age_s: float) -> None:
+    """For `Client.on_stale`: old data cannot show that a change is complete."""
+    raise Stale(f"the result is unknown: {stale_text(age_s)}. See `skep leader`")
 
 
 def first_views(client: Client, timeout_s: float) -> dict[str, View]:
     """Fetch the initial views. Waits briefly for a server that is starting."""
     try:
         return views_of(client)
-    except (NoServer, ConnectionLost):
-        with open_progress() as progress:
-            return _read(client, time.monotonic() + timeout_s, progress)
+    except Failure as error:
+        if not is_outage(error):
+            raise
+    with open_progress() as progress:
+        return _read(client, time.monotonic() + timeout_s, progress)
 
 
 def views_of(client: Client) -> dict[str, View]:
-    """Fresh views of all objects, by key."""
+    """Fresh views of all objects, by key. From now on the client raises Stale while no server leads."""
+    client.on_stale = reject_stale
     return {view["key"]: view for view in objects(client.get("/v1/status?fresh=true"))}
 
 

@@ -27,6 +27,7 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
       skep open --viewer --print
       skep open --rotate
     """
+    client = _local(client)
     uid = _uid_of(user) if user else None if viewer else _login_uid()
     try:
         link = client.post("/v1/web/link", {"role": "viewer" if viewer else "admin", "uid": uid, "rotate": rotate})
@@ -40,6 +41,16 @@ def open_page(client: Client, viewer: bool, user: str | None, rotate: bool, prin
         sys.stderr.write("All earlier links are revoked.\n")
     if not print_only and form == "table" and not _open_browser(link["url"], str(client.path)):
         sys.stderr.write(_tunnel_hint(link["url"], _login_uid() if uid is None else uid))
+
+
+def _local(client: Client) -> Client:
+    """The first server that is named by its socket."""
+    if local := next((one for one in client.each() if one.is_local), None):
+        return local
+    raise Failure(
+        "`skep open` needs the server's socket: run it on the server's host, with --socket if SKEP_SERVER is set. "
+        f"From here, import a certificate from `skep certs export` into your browser, and open {client.path}/"
+    )
 
 
 def _uid_of(user: str) -> int | None:

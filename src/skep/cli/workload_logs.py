@@ -7,8 +7,9 @@ import time
 from itertools import groupby
 
 from skep.blocking_http import write_json
+from skep.cli.client import is_outage
 from skep.cli.event_stream import EventStream
-from skep.cli.output import INDENT, Failure, Refusal, cut, is_colourful, moment, plain, printing
+from skep.cli.output import INDENT, Failure, NoServer, Refusal, cut, is_colourful, moment, plain, printing
 from skep.cli.resources import path_of
 
 TYPE_CHECKING = False
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     Line = Mapping[str, str]
 
 RECONNECT_S = 0.5
-RECONNECTS_MAX = 20
+RECONNECTS_MAX = 40
 """Consecutive attempts to resume that make no progress. With --follow, there is no limit."""
 
 
@@ -113,7 +114,7 @@ def _close_with_stdout(stream: EventStream) -> None:
 
 
 def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
-    """Yield the events up to `end`. Once the stream has started, reconnect whenever it breaks."""
+    """Yield the events up to `end`. Once a server has been reached, reconnect whenever the stream breaks."""
     started, failures = False, 0
     while True:
         cursor = stream.last_id
@@ -132,7 +133,9 @@ def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
             raise Failure("the server stopped before the end of the output")
         except Failure as error:
             is_permanent = isinstance(error, Refusal) and error.status < 500
-            if not started or stream.closed or is_permanent or (failures >= RECONNECTS_MAX and not follow):
+            may_start = is_outage(error) and not isinstance(error, NoServer)
+            is_spent = failures >= RECONNECTS_MAX and not (follow and started)
+            if not (started or may_start) or stream.closed or is_permanent or is_spent:
                 raise
             failures += 1
             if failures == 2:  # the first attempt is silent: the server disconnects a reader that pauses, like `less`

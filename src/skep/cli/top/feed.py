@@ -33,7 +33,8 @@ class Feed:
         self._events: deque[Item] = deque(maxlen=EVENTS_KEPT)
         self._descriptions: dict[Subject, tuple[str, ...]] = {}
         self._described: tuple[Subject | None, int] = (None, 0)
-        self._outage, self._heard_s = "", 0.0
+        self._outage, self._heard_s, self._is_stale = "", 0.0, False
+        client.on_stale = lambda _: None  # the banner shows the age
         self._error: Exception | None = None
         self._started, self._page_changed = threading.Event(), threading.Event()
 
@@ -50,9 +51,8 @@ class Feed:
             raise self._error
         now_s = time.time()
         server_s = (self._heard_s if self._outage else now_s) + self._clock_offset_s
-        return State(
-            self._overview, server_s, tuple(self._events), self._descriptions, self._outage, now_s - self._heard_s
-        )
+        events, age_s = tuple(self._events), now_s - self._heard_s
+        return State(self._overview, server_s, events, self._descriptions, self._outage, age_s, self._is_stale)
 
     def describe(self, subject: Subject | None, width: int) -> None:
         """Keep the description of this subject current."""
@@ -81,20 +81,36 @@ class Feed:
     def _follow_overview(self) -> None:
         """Each connection starts with a snapshot, which also proves that the server is back."""
         try:
-            for _, message in EventStream(self._client, "/v1/overview/stream", SILENCE_S, self._parse):
+            stream = EventStream(self._client, "/v1/overview/stream", SILENCE_S, self._parse)
+            for _, message in stream:
                 self._clock_offset_s = message["atSeconds"] - time.time()
+                if stream.stale_s is not None:
+                    self._show_stale(message, stream.stale_s)
+                    break
                 self._overview, self._outage = self._overview.updated(message, self._checkpoint), ""
+                self._is_stale = False
                 self._started.set()
                 self._notify()
-            raise Failure(f"the server at {self._client.path} has stopped")
+            else:
+                raise Failure(f"the server at {self._client.path} has stopped, or another server has taken over")
         except Failure as error:
             if not self._started.is_set():
                 raise
             if not self._outage:
                 self._heard_s = time.time() - (SILENCE_S if isinstance(error.__cause__, TimeoutError) else 0)
-            self._outage = plain(str(error))
+            self._outage, self._is_stale = plain(str(error)), False
         self._notify()
         time.sleep(RECONNECT_S)
+
+    def _show_stale(self, snapshot: Item, age_s: float) -> None:
+        """A live screen is kept, because a follower knows the specs but not the replicas. Another server may lead."""
+        if not self._started.is_set():
+            self._overview, self._heard_s = self._overview.updated(snapshot, self._checkpoint), time.time() - age_s
+        elif not self._outage:
+            self._heard_s = time.time()
+        self._outage, self._is_stale = "Containers keep running, but nothing is repaired. See `skep leader`.", True
+        self._client.move_on()
+        self._started.set()
 
     def _parse(self, data: bytes) -> Any:
         return json.loads(data, object_hook=self._checkpoint)

@@ -154,7 +154,8 @@ class Screen:
     def _run(self, action: str) -> Action | None:
         selection = self._selection()
         if self._state.outage or selection is None:
-            self._notice = "The server is unreachable." if self._state.outage else "Select a service or a node first."
+            outage = "No server leads." if self._state.is_stale else "The server is unreachable."
+            self._notice = outage if self._state.outage else "Select a service or a node first."
             return None
         (kind, id), name = selection
         if kind == "replica" or (kind, action) == ("workload", "logs"):
@@ -179,7 +180,8 @@ def complete_frame(state: State, width: int) -> list[Line]:
 
 
 def _outage_banner(state: State, width: int) -> list[Line]:
-    text = f"No connection. This screen is {elapsed(state.age_s)} old. Reconnecting…"
+    cause, remedy = ("No server leads", "Waiting") if state.is_stale else ("No connection", "Reconnecting")
+    text = f"{cause}. This screen is {elapsed(state.age_s)} old. {remedy}…"
     return [[(f"{AMBER} {SELECTED}", text.ljust(width))], *wrap([("", state.outage)], width)]
 
 

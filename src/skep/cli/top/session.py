@@ -29,7 +29,7 @@ class Session:
     """Connects the feed, the screen and the terminal."""
 
     def __init__(self, client: Client) -> None:
-        self._socket = str(client.path)
+        self._client = client
         self._terminal, self._screen = Terminal(), Screen()
         self._feed = Feed(client, self._terminal.wake)
 
@@ -100,7 +100,7 @@ class Session:
         """Run a skep command against the same server, and stop it when the block ends."""
         self._terminal.print([], [(SELECTED, f" skep {' '.join(arguments)} "), (GREY, f" {hint} to skep top")])
         # -P keeps the current directory out of the import path.
-        command = [sys.executable, "-P", "-m", "skep.cli.main", *arguments, "--socket", self._socket]
+        command = [sys.executable, "-P", "-m", "skep.cli.main", *arguments, *self._client.flags()]
         with subprocess.Popen(command, stdin=stdin) as process:
             try:
                 yield process

@@ -119,7 +119,8 @@ class BlockingClient:
         connection = self._connected()
         connection.settimeout(timeout_s)
         try:
-            status, answer = exchange(connection, head.encode() + body)
+            response = exchange(connection, head.encode() + body)
+            status, answer = response.status, response.body
         except TimeoutError as error:
             raise Failure(f"{self.name} did not respond within {timeout_s:g} s") from error
         except (ResponseError, OSError) as error:

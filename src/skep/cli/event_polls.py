@@ -1,0 +1,64 @@
+"""Follows skep's events with long polls, across restarts and changes of leader."""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+
+from skep.cli.client import OUTAGE_S_MAX, is_outage
+from skep.cli.output import Failure, NoServer
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+    from typing import Any
+
+    from skep.cli.client import Client
+
+    Events = list[dict[str, Any]]
+
+LISTEN_S = 25.0
+"""Duration of one long poll."""
+
+RETRY_S = 0.3
+
+REMEMBERED = 1000
+"""The latest events, which are compared with those of the next leader."""
+
+
+def poll_events(
+    client: Client, since: int, path_after: Callable[[int], str], select: Callable[[Events], Events]
+) -> Iterator[Events]:
+    """Yield each event after the number `since` once. `select` filters a batch, and may call the server.
+
+    A server that crashes may not have stored its last events, and its successor gives their numbers to new ones. So
+    after each interruption the latest events are read again, and are recognised by their number and time.
+    """
+    seen: deque[tuple[int, float]] = deque(maxlen=REMEMBERED)
+    after, rereads, failed_s, has_started = since, True, None, False
+    while True:
+        source, began_s = client.source, time.monotonic()
+        try:
+            if rereads:
+                after = min(seen)[0] - 1 if seen else since
+            found = client.get(f"{path_after(after)}&wait_s={0 if rereads else LISTEN_S:g}", LISTEN_S + 10)
+            if not rereads and client.source != source:
+                rereads = True
+                continue
+            known = set(seen) if rereads else ()
+            new = [event for event in found if (event["seq"], event["atSeconds"]) not in known]
+            selected = select(new) if new else []
+        except Failure as error:
+            failed_s = failed_s or time.monotonic()
+            is_absent = isinstance(error, NoServer) and not has_started
+            if is_absent or not is_outage(error) or time.monotonic() - failed_s >= OUTAGE_S_MAX:
+                raise
+            rereads = True
+            time.sleep(RETRY_S)
+            continue
+        seen.extend((event["seq"], event["atSeconds"]) for event in new)
+        is_cut_short = not found and not rereads and time.monotonic() - began_s < LISTEN_S
+        after, rereads, failed_s, has_started = found[-1]["seq"] if found else after, is_cut_short, None, True
+        if is_cut_short:
+            time.sleep(RETRY_S)
+        yield selected

@@ -1,0 +1,240 @@
+"""Calls the API on the servers in --server, and moves to another server when one fails."""
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+import time
+from queue import Empty, SimpleQueue
+from typing import TYPE_CHECKING
+
+from skep.blocking_http import ResponseError, exchange, write_request
+from skep.cli.client import Client, UnusableError, stale_age_s
+from skep.cli.output import Failure, NoServer
+
+if TYPE_CHECKING:
+    from _socket import socket
+    from collections.abc import Callable, Sequence
+
+    from skep.blocking_http import Response
+
+HEAD_START_S = 1.0
+"""After this time the next server is tried as well. The first to respond is used, so a slow one is not ruled out."""
+
+CONNECT_S = 10.0
+"""The time for any server to respond."""
+
+SECOND_OPINION_S = 2.0
+"""The same, after one server has responded without current data."""
+
+QUIET_S = 2.0
+"""After this silence in a read, the client checks that the server is still alive."""
+
+PROBE = write_request("GET", "/healthz", headers={"Connection": "keep-alive"})
+"""Precedes each request on its connection. The kernel accepts connections for a frozen process, and TLS 1.3 reports a
+rejected certificate only after the handshake. A change that was sent to such a server could not be sent again."""
+
+
+def named_servers(text: str, cert_path: str) -> Client:
+    """The client for a comma-separated list of servers. Raises Failure for invalid addresses and certificates."""
+    names = list(dict.fromkeys(filter(None, map(str.strip, text.split(",")))))
+    if not names:
+        raise Failure("--server names no server: use https://HOST:PORT or unix://PATH, separated by commas")
+    servers = [_server(name, cert_path) for name in names]
+    return servers[0] if len(servers) == 1 and servers[0].is_local else ServerList(servers, cert_path)
+
+
+def _server(name: str, cert_path: str) -> Client:
+    if name.startswith("https://"):
+        from skep.cli.tls_client import TlsClient  # noqa: PLC0415 - ssl is slow to import
+
+        return TlsClient(name, cert_path)
+    path = name.removeprefix("unix://")
+    if "://" in path or not path or (path == name and "/" not in path):
+        raise Failure(f"{name!r} is not a server's address: use https://HOST:PORT or unix://PATH in --server")
+    return Client(os.path.expanduser(path))  # noqa: PTH111 - pathlib is slow to import
+
+
+class ServerList(Client):
+    """Stays with the server that responded last. `path` is that server's address."""
+
+    def __init__(self, servers: Sequence[Client], cert_path: str = "") -> None:
+        super().__init__(servers[0].path)
+        self._servers, self._cert_path = list(servers), cert_path
+        self._frozen: Client | None = None
+        self._use(servers[0])
+
+    def each(self) -> list[Client]:
+        return [ServerList([server], self._cert_path) for server in self._servers]
+
+    def flags(self) -> list[str]:
+        names = (f"unix://{one.path}" if one.is_local else str(one.path) for one in self._in_order())
+        return ["--server", ",".join(names), *(["--cert-path", self._cert_path] if self._cert_path else [])]
+
+    def move_on(self) -> None:
+        self._use(self._in_order()[1 % len(self._servers)])
+
+    def connect(self, timeout_s: float) -> socket:
+        return self._connect(self._in_order(), min(timeout_s, CONNECT_S), {}, timeout_s)[1]
+
+    def receiver(self, connection: socket, timeout_s: float) -> Callable[[int], bytes]:
+        return self._watched(connection, timeout_s, self._in_order())
+
+    def _use(self, server: Client) -> None:
+        self._current, self._frozen, self.path = server, None, server.path
+        self.is_local, self.would_block = server.is_local, server.would_block
+
+    def _in_order(self) -> list[Client]:
+        first = self._servers.index(self._current) + (self._current is self._frozen)
+        return self._servers[first:] + self._servers[:first]
+
+    def _exchange(self, request: bytes, is_read: bool, timeout_s: float) -> Response:
+        """A read goes to each server until one has current data. Otherwise the newest data is returned."""
+        if not is_read:
+            return super()._exchange(request, is_read, timeout_s)
+        left, errors = self._in_order(), dict[Client, Exception]()
+        responses: dict[Client, Response] = {}
+        while left:
+            limit_s = min(timeout_s, SECOND_OPINION_S if responses else CONNECT_S)
+            try:
+                server, connection = self._connect(left, limit_s, errors, timeout_s)
+            except Failure:
+                break
+            left = [one for one in left if one is not server and one not in errors]
+            try:
+                responses[server] = exchange(connection, request, self._watched(connection, timeout_s, [server, *left]))
+            except (OSError, ResponseError) as error:
+                errors[server] = error
+                continue
+            finally:
+                connection.close()
+            if _age_s(responses[server]) < 0:
+                return responses[server]
+        if not responses:
+            raise self._unreachable(errors)
+        best = min(responses, key=lambda one: _age_s(responses[one]))
+        self._use(best)
+        return responses[best]
+
+    def _connect(
+        self, servers: Sequence[Client], limit_s: float, errors: dict[Client, Exception], timeout_s: float
+    ) -> tuple[Client, socket]:
+        found = _Race(limit_s).run(servers, errors)
+        if found is None:
+            raise self._unreachable(errors)
+        self._use(found[0])
+        found[1].settimeout(timeout_s)
+        return found
+
+    def _watched(self, connection: socket, timeout_s: float, servers: Sequence[Client]) -> Callable[[int], bytes]:
+        """Receive from the first of the servers. Gives up early if it has frozen and another one responds."""
+        if len(servers) == 1:
+            return connection.recv
+
+        def receive(size: int) -> bytes:
+            deadline_s = time.monotonic() + timeout_s
+            while True:
+                connection.settimeout(min(QUIET_S, timeout_s))
+                try:
+                    return connection.recv(size)
+                except TimeoutError:
+                    if time.monotonic() >= deadline_s:
+                        raise
+                if found := _Race(SECOND_OPINION_S + len(servers) * HEAD_START_S).run(servers, {}):
+                    found[1].close()
+                    if found[0] is not servers[0]:
+                        self._frozen = servers[0]
+                        raise ConnectionAbortedError("it stopped responding")
+
+        return receive
+
+    def _unreachable(self, errors: dict[Client, Exception]) -> Failure:
+        reasons = [(one.path, _reason(errors[one])) for one in self._servers if one in errors]
+        is_final = all(isinstance(error, UnusableError | PermissionError) for error in errors.values())
+        kind = Failure if is_final else NoServer
+        if len(self._servers) == 1:
+            return kind("cannot reach the server at {}: {}".format(*reasons[0]))
+        return kind("\n".join(["cannot reach any server:", *(f"  {path}: {reason}" for path, reason in reasons)]))
+
+
+def _age_s(response: Response) -> float:
+    """Negative for current data, and infinite for none."""
+    if response.status == 503:
+        return math.inf
+    age_s = stale_age_s(response.headers)
+    return -1.0 if age_s is None else age_s
+
+
+def _reason(error: Exception) -> str:
+    if isinstance(error, TimeoutError):
+        return "no response"
+    if isinstance(error, ResponseError):
+        return f"not a skep server ({error})"
+    return getattr(error, "strerror", None) or str(error) or type(error).__name__
+
+
+class _Race:
+    """Connects to one server after the other, without waiting long for any. Threads also bound a name's lookup."""
+
+    def __init__(self, limit_s: float) -> None:
+        self._limit_s = limit_s
+        self._results: SimpleQueue[tuple[Client, socket | Exception]] = SimpleQueue()
+        self._lock, self._is_over = threading.Lock(), False
+
+    def run(self, servers: Sequence[Client], errors: dict[Client, Exception]) -> tuple[Client, socket] | None:
+        """The first server to respond, and its connection. Adds the error of each server that has failed."""
+        deadline_s, waiting, running = time.monotonic() + self._limit_s, list(servers), set[Client]()
+        head_start_s = min(HEAD_START_S, self._limit_s / len(servers))
+        try:
+            while waiting or (running and time.monotonic() < deadline_s):
+                if waiting:
+                    running.add(waiting[0])
+                    threading.Thread(target=self._try, args=(waiting.pop(0),), daemon=True).start()
+                try:
+                    left_s = max(0.0, deadline_s - time.monotonic())
+                    server, result = self._results.get(timeout=head_start_s if waiting else left_s)
+                except Empty:
+                    continue
+                if not isinstance(result, Exception):
+                    return server, result
+                running.remove(server)
+                errors[server] = result
+        finally:
+            self._finish()
+        errors.update(dict.fromkeys(running, TimeoutError()))
+        return None
+
+    def _try(self, server: Client) -> None:
+        result: socket | Exception
+        try:
+            result = _probed(server, self._limit_s)
+        except (OSError, ResponseError) as error:
+            result = server.explained(error)
+        with self._lock:
+            self._results.put((server, result))
+        if self._is_over:
+            self._finish()
+
+    def _finish(self) -> None:
+        """Close the connections that came too late."""
+        with self._lock:
+            self._is_over = True
+            while not self._results.empty():
+                if not isinstance(result := self._results.get()[1], Exception):
+                    result.close()
+
+
+def _probed(server: Client, timeout_s: float) -> socket:
+    connection = server.open(timeout_s)
+    try:
+        response = exchange(connection, PROBE)
+        if response.status != 200:
+            server.decode(response.status, response.body)
+    except Failure as error:
+        connection.close()
+        raise UnusableError(str(error)) from error
+    except BaseException:
+        connection.close()
+        raise
+    return connection
