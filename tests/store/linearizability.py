@@ -75,6 +75,10 @@ class Call:
     action: Action
     outcome: Outcome = "ok"
 
+    @property
+    def changes_nothing(self) -> bool:
+        return self.outcome in ("conflict", "stale") or isinstance(self.action, Read | ReadTerm)
+
 
 def is_linearizable(history: Sequence[Call], term: int = 0) -> bool:
     """Searches depth first for an order. The key is missing at first."""
@@ -91,12 +95,14 @@ def is_linearizable(history: Sequence[Call], term: int = 0) -> bool:
             continue
         earlier.append(used)
         first_end = min(call.end for number, call in enumerate(known) if not placed >> number & 1)
+        steps = [(bit, call, *call.action.step(state)) for bit, call in _candidates(known, placed, first_end)]
+        steps = [step for step in steps if step[1].outcome == step[2]]
+        if harmless := sum(bit for bit, call, _, _ in steps if call.changes_nothing):  # no later place is better
+            stack.append((placed | harmless, used, state))
+            continue
         for bit, call in _candidates(unknown, used, first_end):
             stack.append((placed, used | bit, call.action.step(state)[1]))
-        for bit, call in reversed([*_candidates(known, placed, first_end)]):
-            outcome, after = call.action.step(state)
-            if outcome == call.outcome:
-                stack.append((placed | bit, used, after))
+        stack += [(placed | bit, used, after) for bit, _, _, after in reversed(steps)]
     return False
 
 
@@ -174,10 +180,10 @@ async def run_round(
     run = _Round(key, rng, lease, pause_s)
     await asyncio.gather(*(run.client(store, calls) for store in [*stores, *stores]))
     await _persist(stores, run.last_read)
-    assert len(dict(run.versions)) == len(run.versions), f"a write has two versions: {run.versions}"
-    assert len({version for _, version in run.versions}) == len(run.versions), f"a version repeats: {run.versions}"
     calls_in_order = "\n".join(map(str, sorted(run.history, key=lambda call: call.start)))
     assert is_linearizable(run.history, lease.term), f"not linearizable from term {lease.term}:\n{calls_in_order}"
+    assert len(dict(run.versions)) == len(run.versions), f"a write has two versions: {run.versions}"
+    assert len({version for _, version in run.versions}) == len(run.versions), f"a version repeats: {run.versions}"
     return Counter(call.outcome for call in run.history)
 
 
