@@ -156,7 +156,6 @@ async def test_wrong_tls_files_are_explained(etcd: Etcd, open_store: Open, tmp_p
     await fails(replace(etcd.client, ca=foreign.ca), "certificate is not accepted.*check ca.pem")
     await fails(replace(etcd.client, cert="", key=""), "client certificate")
     await fails(replace(foreign, ca=etcd.client.ca), "client certificate")
-    await fails(replace(etcd.client, key="/missing.pem"), "/missing.pem")
     await fails(None, "--store-tls")
 
 

@@ -73,7 +73,6 @@ class Gateway:
     """Sends each call to the member that won the last `ask_any`.
 
     Calls raise UnavailableError if the outcome is unknown, and RefusedError for faults that need the user.
-    `tls` is called again after every member has failed, so that renewed certificates take effect.
     """
 
     def __init__(self, endpoints: Sequence[str], tls: Callable[[], ssl.SSLContext] | None) -> None:
@@ -105,7 +104,6 @@ class Gateway:
             for task in tasks:
                 task.cancel()
             await asyncio.gather(*tasks, return_exceptions=True)
-        await self.close()
         raise _combined(faults)
 
     async def ask(self, path: str, request: Request, kind: type[T], silence_s: float = READ_S) -> T:
@@ -124,10 +122,8 @@ class Gateway:
             raise UnavailableError("it ended a stream early")
 
     async def close(self) -> None:
-        """Close all connections. A later call opens new ones."""
-        session, self._session = self._session, None
-        if session is not None:
-            await session.close()
+        if self._session is not None:
+            await self._session.close()
 
     async def _outlast_election(self, endpoint: str, path: str, request: Request, kind: type[T]) -> T:
         loop = asyncio.get_running_loop()
@@ -240,8 +236,6 @@ def _connection_error(error: BaseException, *, has_tls: bool) -> SkepError:
         if error.errno:
             return UnavailableError(os.strerror(error.errno).lower())
         return UnavailableError("it disconnected during the TLS handshake: if it uses plain HTTP, omit --store-tls")
-    if not isinstance(error, aiohttp.ClientError | ConnectionError | ssl.SSLError):
-        return UnavailableError(str(error))
     hint = "the client certificate in --store-tls" if has_tls else "whether it needs --store-tls"
     return UnavailableError(f"it disconnected: if this lasts, check {hint}")
 
