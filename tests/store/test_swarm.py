@@ -3,9 +3,10 @@
 import asyncio
 import zlib
 from base64 import b64decode
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import wraps
+from functools import partial, wraps
 from itertools import count
 from random import Random
 from typing import Any
@@ -22,7 +23,9 @@ from skep.store.swarm_segments import SCAN_COMMITS
 from tests.fakes.store_swarm import KEY, Link, StoreSwarm
 from tests.fakes.swarm import SimSwarm
 from tests.sim.loop import SimClock, run
+from tests.sim.seeds import batches
 from tests.sim.world import World
+from tests.store.linearizability import Outcome, run_round
 
 HEAD = "skep-store-skep"
 LARGE = RECENT_WEIGHT + 1
@@ -373,3 +376,30 @@ async def test_removing_the_head_empties_the_store(swarm: StoreSwarm) -> None:
     swarm.objects.remove("config", HEAD)
     await idle(store)
     assert (await values(store), swarm.segments()) == ({}, [])
+
+
+# --- Linearizability
+
+
+@pytest.mark.parametrize("first", batches(1000, 25, quick=25))
+def test_the_store_is_linearizable_while_calls_fail(first: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skep.store.swarm.RECENT_WEIGHT", 4)  # most writes get a segment
+
+    async def simulate(rng: Random) -> Counter[Outcome]:
+        swarm, links = StoreSwarm(), [Link() for _ in range(3)]
+        faults = ["dropped", "unanswered", "delayed", *[None] * rng.choice((10, 30, 100))]
+        for link in links:
+            link.choose, link.late_s = lambda call: rng.choice(faults), rng.uniform(0, 0.1)
+            link.delay_s = lambda call: rng.uniform(0, 0.002) if rng.random() < 0.99 else rng.uniform(0, TIMEOUT_S)
+        stores = [swarm.store(link) for link in links]
+        outcomes = await run_round(stores, "key", rng) + await run_round(stores, "k", rng, pause_s=0.2)
+        for link in links:
+            link.choose, link.delay_s = lambda call: None, lambda call: 0.0
+        await asyncio.sleep(30)
+        await idle(last := swarm.store())
+        assert [await values(store) for store in stores] == [await values(last)] * 3
+        assert not garbage(swarm)
+        return outcomes
+
+    outcomes = sum((run(partial(simulate, Random(seed))) for seed in range(first, first + 25)), Counter())
+    assert min(outcomes[outcome] for outcome in ("ok", "conflict", "stale", "unknown")) > 0
