@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.api import gateway
 from skep.cli import event_polls, server_list, wait
 from skep.cli.client import UNKNOWN_OUTCOME, find_client
 from skep.cli.event_stream import EventStream
@@ -49,6 +50,7 @@ def response(body: object, headers: str = "", status: int = 200) -> bytes:
 
 
 UNAVAILABLE = response({"error": "the leader is changing", "reason": "Unavailable"}, status=503)
+NO_LEADER = response({"error": "nothing was changed", "reason": gateway.NO_LEADER}, status=503)
 
 
 @contextmanager
@@ -187,10 +189,18 @@ def test_a_read_moves_to_the_next_server_and_stays_there(
     assert (names, len(requests) <= 1) == (["web", "web"], True)
 
 
-def test_a_change_that_may_have_arrived_is_not_sent_again(server: Running, front: FrontDouble, tmp_path: Path) -> None:
-    with scripted(tmp_path / "s", HANG_UP) as requests:
+@pytest.mark.parametrize(
+    ("failure", "error"),
+    [(HANG_UP, UNKNOWN_OUTCOME), (UNAVAILABLE, "the leader is changing"), (NO_LEADER, "")],
+    ids=range(3),
+)
+def test_a_change_is_sent_again_only_if_it_reached_no_leader(
+    server: Running, front: FrontDouble, tmp_path: Path, failure: bytes, error: str
+) -> None:
+    with scripted(tmp_path / "s", failure) as requests:
         result = skep((tmp_path / "s", server.path), *SCALE)
-    assert (result.code, result.err.splitlines()[-1], len(requests), front.asked_by) == (1, UNKNOWN_OUTCOME, 1, [])
+    assert (len(requests), error in result.err) == (1, True)
+    assert (result.code, len(front.asked_by)) == ((1, 0) if error else (0, 1))
 
 
 def test_a_stream_leaves_a_server_that_freezes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

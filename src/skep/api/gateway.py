@@ -28,6 +28,9 @@ from skep.model.leadership import LeaderView
 
 LEADER, STALE = b"skep-leader", b"skep-stale"
 
+NO_LEADER = "NoLeader"
+"""The reason of a request that has reached no leader. A client may send it to another server."""
+
 _LOCAL = re.compile(r"/(healthz|readyz|metrics|v1/(session|web/link|openapi\.json|leader(/take)?))")
 """The paths that concern this server."""
 
@@ -186,7 +189,7 @@ class Gateway:
                 if call.scope["path"] == "/v1/events":  # a long poll must not start over
                     call.scope["query_string"] = re.sub(rb"(^|&)wait_s=[^&]*", b"", call.scope["query_string"])
             if call.scope["state"]["stop"].is_set() or self._watch.is_closed:
-                await _refuse(call, "skep is stopping; try another server")
+                await _refuse(call, "skep is stopping; try another server", NO_LEADER)
                 return
             if is_lost or time.monotonic() - began_s >= left_s:
                 await self._give_up(call, attempt)
@@ -208,7 +211,7 @@ class Gateway:
                 log.warning("cannot reach the leader", leader=view.leader, address=view.address, reason=attempt.fault)
             self._last_warning = reason
         if not call.is_read:
-            await _refuse(call, f"nothing was changed: {reason}")
+            await _refuse(call, f"nothing was changed: {reason}", NO_LEADER)
             return
         if attempt and attempt.is_misdirected:
             attempt = await self._forward(call, self._waits.probe_s, accepts_stale=True)
@@ -292,10 +295,10 @@ def _no_leader(view: LeaderView) -> str:
     return f"server {view.server} has no leader yet; run `skep leader` for details, and try again in a moment"
 
 
-async def _refuse(call: Call, reason: str) -> None:
+async def _refuse(call: Call, reason: str, code: str = "Unavailable") -> None:
     """Respond with 503. A terminal gets its error as a message, because a browser cannot read a failed handshake."""
     if call.scope["type"] == "http":
-        await problem_response(503, Problem(reason, "Unavailable"))(call.scope, call.receive, call.send)
+        await problem_response(503, Problem(reason, code))(call.scope, call.receive, call.send)
         return
     socket = WebSocket(call.scope, call.receive, call.send)
     with suppress(WebSocketDisconnect, OSError):

@@ -102,10 +102,7 @@ class Client:
         try:
             return exchange(connection, request)
         except (OSError, ResponseError) as error:
-            failure = self.failure(error, timeout_s)
-            if not is_read and isinstance(failure, ConnectionLost):
-                failure = ConnectionLost(f"{failure}\n{UNKNOWN_OUTCOME}")
-            raise failure from error
+            raise (self.failure if is_read else self.failed_change)(error, timeout_s) from error
         finally:
             connection.close()
 
@@ -128,6 +125,11 @@ class Client:
         if isinstance(error, OSError):
             return ConnectionLost(f"lost the connection to the server at {self.path}: {error or type(error).__name__}")
         return Failure(f"the process at {self.path} is not a skep server: {error}")
+
+    def failed_change(self, error: Exception, timeout_s: float) -> Failure:
+        """The same for a change that was sent."""
+        failure = self.failure(error, timeout_s)
+        return ConnectionLost(f"{failure}\n{UNKNOWN_OUTCOME}") if isinstance(failure, ConnectionLost) else failure
 
     def connect(self, timeout_s: float) -> socket:
         """A new connection with this timeout. Raises NoServer if no server listens."""

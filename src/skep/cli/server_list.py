@@ -9,7 +9,7 @@ import time
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING
 
-from skep.blocking_http import ResponseError, exchange, write_request
+from skep.blocking_http import ResponseError, exchange, read_json, write_request
 from skep.cli.client import Client, UnusableError, stale_age_s
 from skep.cli.output import Failure, NoServer
 
@@ -90,9 +90,7 @@ class ServerList(Client):
         return self._servers[first:] + self._servers[:first]
 
     def _exchange(self, request: bytes, is_read: bool, timeout_s: float) -> Response:
-        """A read goes to each server until one has current data. Otherwise the newest data is returned."""
-        if not is_read:
-            return super()._exchange(request, is_read, timeout_s)
+        """Try each server until one has a leader. Otherwise return the response with the newest data."""
         left, errors = self._in_order(), dict[Client, Exception]()
         responses: dict[Client, Response] = {}
         while left:
@@ -103,14 +101,17 @@ class ServerList(Client):
                 break
             left = [one for one in left if one is not server and one not in errors]
             try:
-                responses[server] = exchange(connection, request, self._watched(connection, timeout_s, [server, *left]))
+                receive = self._watched(connection, timeout_s, [server, *left]) if is_read else None
+                responses[server] = response = exchange(connection, request, receive)
             except (OSError, ResponseError) as error:
+                if not is_read:
+                    raise self.failed_change(error, timeout_s) from error
                 errors[server] = error
                 continue
             finally:
                 connection.close()
-            if _age_s(responses[server]) < 0:
-                return responses[server]
+            if not (_age_s(response) >= 0 if is_read else _reached_no_leader(response)):
+                return response
         if not responses:
             raise self._unreachable(errors)
         best = min(responses, key=lambda one: _age_s(responses[one]))
@@ -164,6 +165,13 @@ def _age_s(response: Response) -> float:
         return math.inf
     age_s = stale_age_s(response.headers)
     return -1.0 if age_s is None else age_s
+
+
+def _reached_no_leader(response: Response) -> bool:
+    try:
+        return response.status == 503 and read_json(response.body)["reason"] == "NoLeader"
+    except (ValueError, LookupError, TypeError):
+        return False
 
 
 def _reason(error: Exception) -> str:
