@@ -189,7 +189,8 @@ async def _serve_api(
         if settings.insecure_http:
             group.create_task(LoopbackServer(settings.insecure_http, api).serve(stop), name="insecure http")
         if certificates:
-            group.create_task(TlsServer(settings.tls_listen, api, certificates).serve(stop), name="tls")
+            tls = TlsServer(settings.tls_listen, api, certificates, web_servers=settings.web_servers)
+            group.create_task(tls.serve(stop), name="tls")
         if web:  # last, so that it cannot take the port of another listener
             group.create_task(web.serve(api, stop), name="web")
 

@@ -43,6 +43,15 @@ def opens_page(method: str, path: str, headers: Sequence[tuple[bytes, bytes]]) -
     return method == "GET" and path == "/" and (b"sec-fetch-dest", b"document") in headers
 
 
+LEADER_PATH = "/v1/leader"
+
+
+def sibling_page(method: str, path: str, headers: Sequence[tuple[bytes, bytes]], origins: Sequence[str]) -> str:
+    """The origin of another server's page that asks which server leads, or an empty string. It may ask nothing else."""
+    origin = dict(headers).get(ORIGIN, b"").decode("latin-1")
+    return origin if (method, path) == ("GET", LEADER_PATH) and origin in origins else ""
+
+
 # --- Plain HTTP on loopback: open to local users, closed to web pages
 
 FLAG = "--insecure-http"

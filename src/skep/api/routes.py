@@ -219,7 +219,11 @@ class _Routers:
         from skep.api.session import session_router
 
         front = self._front
-        return [files_router(front, self.parser), session_router(front, self._web), _document_router(self._app)]
+        return [
+            files_router(front, self.parser),
+            session_router(self._front, self._web, shared=self._leadership is not None),
+            _document_router(self._app),
+        ]
 
     def metrics(self) -> list[APIRouter]:
         from skep.api.metrics import metrics_router

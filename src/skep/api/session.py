@@ -17,13 +17,18 @@ from skep.model.errors import RefusedError
 
 @dataclass(frozen=True, slots=True)
 class Session:
-    """The client's name in events and its role, and the server's host name, controller name and version."""
+    """The client's name in events and its role, and the server's host name, controller name and version.
+
+    `shared`: whether several servers can use the store. `servers`: their origins from --web-servers, only over TLS.
+    """
 
     name: str
     role: Literal["admin", "viewer"]
     hostname: str
     controller: str
     version: str
+    shared: bool
+    servers: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,17 +39,16 @@ class Link:
     role: Literal["admin", "viewer"]
 
 
-def session_router(front: ControlPlaneApi, web: WebServer | None) -> APIRouter:
+def session_router(front: ControlPlaneApi, web: WebServer | None, *, shared: bool) -> APIRouter:
     """GET /v1/session and POST /v1/web/link. `web` is None if the page's listener is turned off."""
     router = APIRouter(tags=["web"], route_class=StrictRoute, responses=COMMON_ERRORS)
 
     @router.get("/session", response_model=answer(Session), operation_id="session", responses=problems(401))
     async def session(request: Request) -> Session:
         """Describe the client and the server."""
-        info, hostname = front.info(), socket.gethostname()
-        return Session(
-            who(request), "admin" if may_change(request) else "viewer", hostname, info.controller, info.version
-        )
+        info, hostname, servers = front.info(), socket.gethostname(), getattr(request.state, "web_servers", ())
+        role: Literal["admin", "viewer"] = "admin" if may_change(request) else "viewer"
+        return Session(who(request), role, hostname, info.controller, info.version, shared, servers)
 
     @router.post("/web/link", response_model=answer(Link), operation_id="web_link", responses=problems(409, 415))
     async def link(body: LinkBody, request: Request) -> Link:

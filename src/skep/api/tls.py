@@ -16,7 +16,7 @@ from weakref import WeakSet
 
 from starlette.types import ASGIApp
 
-from skep.api.access import Role, RoleGuard, foreign_page, opens_page, tls_peer
+from skep.api.access import Role, RoleGuard, foreign_page, opens_page, sibling_page, tls_peer
 from skep.api.errors import Problem
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.web_files import WebFiles
@@ -24,7 +24,7 @@ from skep.files import Stamps, stamps, unreadable
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError
-from skep.specs.endpoints import listen_address
+from skep.specs.endpoints import https_origins, listen_address
 
 # --- Failed handshakes
 
@@ -322,10 +322,12 @@ class TlsProtocol(LimitedProtocol):
 
     `tell` logs a rejection: on connect for a client without a role, and on a write for a viewer.
     `is_trusted` checks that the CAs from the time of the handshake are still trusted.
+    `web_servers` are the origins of the servers that share the store.
     """
 
     tell: Callable[[str], None]
     is_trusted: Callable[[], bool]
+    web_servers: tuple[str, ...] = ()
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -333,7 +335,7 @@ class TlsProtocol(LimitedProtocol):
         self.tls_peer = tls_peer(transport.get_extra_info("ssl_object").getpeercert())
         may_change = self.tls_peer.role is Role.ADMIN
         self.app_state = {**self.app_state, "stop": self.over, "peer": self.tls_peer.name, "may_change": may_change}
-        self.app_state |= {"tls_peer": self.tls_peer, "log_refusal": self.tell}
+        self.app_state |= {"tls_peer": self.tls_peer, "log_refusal": self.tell, "web_servers": self.web_servers}
         if self.tls_peer.role is Role.NONE:
             self.tell(self.tls_peer.bounds())
 
@@ -347,7 +349,8 @@ class TlsProtocol(LimitedProtocol):
             self._disconnect()
             return
         method, path = self.parser.get_method().decode(), self.url.partition(b"?")[0].decode("latin-1")
-        if (page := foreign_page(self.headers)) and not opens_page(method, path, self.headers):
+        is_exempt = opens_page(method, path, self.headers) or sibling_page(method, path, self.headers, self.web_servers)
+        if (page := foreign_page(self.headers)) and not is_exempt:
             self.tell(f"{self.tls_peer.name}: {page}")
             self.scope["state"]["refused"] = (403, Problem(page, "Forbidden"))
         super().on_headers_complete()
@@ -375,8 +378,11 @@ class TlsServer:
         certificates: Certificates,
         patience: ServerTimeouts | None = None,
         handshake_s: float = HANDSHAKE_S,
+        *,
+        web_servers: str = "",
     ) -> None:
         """Raises ValueError for an invalid address."""
+        self._web_servers = https_origins(web_servers)
         self._host, self._wanted = listen_address(address)
         self._app, self._patience = app, patience or ServerTimeouts()
         self._door = TlsAcceptor(certificates, Refusals(), handshake_s)
@@ -387,8 +393,12 @@ class TlsServer:
         with listen_tcp(self._host, self._wanted, FLAG) as listener:
             self.port = listener.getsockname()[1]
             log.info("serving HTTPS", address=shown_address(self._host, self.port))
-            app = WebFiles(RoleGuard(self._app))
-            await serve_on(listener, app, TlsProtocol, self._patience, stop, self._door.admit)
+
+            class OwnProtocol(TlsProtocol):
+                web_servers = self._web_servers
+
+            app = WebFiles(RoleGuard(self._app), self._web_servers)
+            await serve_on(listener, app, OwnProtocol, self._patience, stop, self._door.admit)
 
 
 class TlsAcceptor:

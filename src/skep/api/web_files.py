@@ -9,6 +9,7 @@ from starlette.datastructures import Headers, MutableHeaders
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from skep.api.access import LEADER_PATH, sibling_page
 from skep.api.errors import Problem, problem_response
 
 DIRECTORY = Path(__file__).parents[1] / "web"
@@ -47,16 +48,24 @@ def is_file_request(scope: Scope) -> bool:
 
 
 class WebFiles:
-    """Serves `/` and `/web/`, and passes other requests to the API."""
+    """Serves `/` and `/web/`, and passes other requests to the API.
 
-    def __init__(self, api: ASGIApp) -> None:
-        self._api = api
+    The pages of the servers at `origins` may ask each other which server leads.
+    """
+
+    def __init__(self, api: ASGIApp, origins: tuple[str, ...] = ()) -> None:
+        self._api, self._origins = api, origins
+        sources = " ".join(["connect-src 'self'", *(origin + LEADER_PATH for origin in origins)])
+        policy = SECURITY_HEADERS["content-security-policy"].replace("connect-src 'self'", sources)
+        self._headers = SECURITY_HEADERS | {"content-security-policy": policy}
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def send_to_browser(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
-                headers.update(SECURITY_HEADERS)
+                headers.update(self._headers)
+                if origin := sibling_page(scope["method"], scope["path"], scope["headers"], self._origins):
+                    headers.update({"access-control-allow-origin": origin, "access-control-allow-credentials": "true"})
                 headers.setdefault("cache-control", "no-store")
             elif message["type"] == "websocket.accept" and SUBPROTOCOL in scope["subprotocols"]:
                 message["subprotocol"] = SUBPROTOCOL

@@ -128,6 +128,14 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         shown="127.0.0.1:7537",
     ),
     _setting(
+        "web_servers",
+        "",
+        "URL[,URL…]",
+        "The TLS listeners of all servers of a shared store, as https://HOST:PORT. If its server fails, the web page "
+        "moves to another one.",
+        shown="none",
+    ),
+    _setting(
         "insecure_http",
         "",
         "HOST:PORT",
@@ -323,6 +331,7 @@ class Settings:
     cluster_tls: tuple[ClusterTls, ...]
     node_endpoint: tuple[NodeEndpoint, ...]
     web_listen: str
+    web_servers: str
     insecure_http: str
     tls_listen: str
     tls_cert: str

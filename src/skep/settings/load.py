@@ -20,7 +20,14 @@ from skep.settings.definitions import (
     Value,
 )
 from skep.settings.store import StoreLocation, store_location, with_port
-from skep.specs.endpoints import endpoint_fault, listen_address, loopback_address, node_template_fault, without_password
+from skep.specs.endpoints import (
+    endpoint_fault,
+    https_origins,
+    listen_address,
+    loopback_address,
+    node_template_fault,
+    without_password,
+)
 from skep.specs.short_forms import duplicates, name_fault
 from skep.user_text import decode, space_hint
 
@@ -308,15 +315,17 @@ def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) ->
         except ValueError:
             message = "must be `off` or a loopback address, such as 127.0.0.1:7537; for other hosts, use tls_listen"
             yield fault_at(given, "web_listen", message)
+    if values["web_servers"] and (message := address_fault(str(values["web_servers"]), https_origins)):
+        yield fault_at(given, "web_servers", message)
     missing = [name for name in TLS_FILES if not values[name]]
     if values["tls_listen"] and missing:
         yield fault_at(given, "tls_listen", f"needs {', '.join(missing)}: create the files with `skep certs`")
     if not values["tls_listen"]:
-        for name in (name for name in TLS_FILES if name not in missing):
+        for name in (name for name in (*TLS_FILES, "web_servers") if values[name]):
             yield fault_at(given, name, "requires tls_listen")
 
 
-def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) -> str:
+def address_fault(address: str, address_of: Callable[[str], object]) -> str:
     """The error for an invalid listen address, or an empty string."""
     try:
         port = address_of(address)[1]

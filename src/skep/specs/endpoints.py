@@ -135,3 +135,16 @@ def _is_loopback(host: str) -> bool:
         return ip_address(host).is_loopback
     except ValueError:
         return False
+
+
+def https_origins(text: str) -> tuple[str, ...]:
+    """The origins in a comma-separated list of URLs, as browsers write them. Raises ValueError.
+
+    A content security policy cannot name an IPv6 address.
+    """
+    origins = [url.strip().lower().removesuffix("/").removesuffix(":443") for url in text.split(",") if url.strip()]
+    for origin in origins:
+        match = re.fullmatch(r"https://[a-z0-9-]+(?:\.[a-z0-9-]+)*(?::([1-9][0-9]{0,4}))?", origin)
+        if match is None or int(match[1] or 0) > 65535:
+            raise ValueError("must be a list of https://HOST:PORT, where HOST is a name or an IPv4 address")
+    return tuple(dict.fromkeys(origins))

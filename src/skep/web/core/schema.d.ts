@@ -454,6 +454,8 @@ export interface Session {
   hostname: string;
   controller: string;
   version: string;
+  shared: boolean;
+  servers: Array<string>;
 }
 
 export interface StackDeployBody {
