@@ -29,6 +29,7 @@ from skep.controller.group_homes import GroupHomes
 from skep.controller.group_images import GroupImages
 from skep.controller.group_readiness import GroupReadiness, KeyState
 from skep.controller.history_views import history_view
+from skep.controller.late_calls import LateCalls
 from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.stream import MergedLog, SavedLog, WorkloadLogs
 from skep.controller.machine_groups import GroupBackend
@@ -157,6 +158,7 @@ class ControlPlane:
         self._event_log = EventLog(world.store, world.clock, options.events_kept)
         self._homes = homes = GroupHomes(world.store, world.plugins, options.host, self._catalog, self._topology)
         world.clusters.elsewhere = homes.of_cluster
+        self._late_calls = LateCalls(world.store, world.clock)
         self._safety = SafetyCheck(
             self._catalog, self._topology, world.plugins, world.clusters, world.static, self._record, homes.elsewhere
         )
@@ -223,9 +225,13 @@ class ControlPlane:
         keys = [document.key for document in documents]
         await records.recall(set(keys))
         drain_marks = await self._drain_queue.marks()
+        if self._options.host:
+            await self._late_calls.begin(documents, records)
         self._records = records
         try:
             async with asyncio.TaskGroup() as group:
+                if self._options.host:
+                    group.create_task(self._late_calls.expire(), name="late calls")
                 self._start_workers(group, records)
                 if self._options.overview:
                     group.create_task(self._monitor.run(keys, self._world.store), name="overview")
@@ -286,7 +292,7 @@ class ControlPlane:
         actions = Actions(group, world.clock, world.wakeups.wake, world.fence)
         for kind, backend in self._backends(records.term).items():
             self._reconcilers[kind] = Reconciler(
-                backend, self._catalog, records, self._event_log, actions, world.clock, world.rng
+                backend, self._catalog, records, self._event_log, actions, world.clock, world.rng, self._late_calls.hold
             )
         self._stack_reconciler = None
 
@@ -302,7 +308,9 @@ class ControlPlane:
             self._reconciler(Kind.WORKLOAD).has_newer_image,
             self._logs.keep_last_failure,
         )
-        return StackReconciler(self._catalog, records, self._event_log, clusters, workloads, world.clock, world.rng)
+        return StackReconciler(
+            self._catalog, records, self._event_log, clusters, workloads, world.clock, world.rng, self._late_calls.hold
+        )
 
     def _backends(self, term: int) -> dict[Kind, Backend]:
         world, options = self._world, self._options

@@ -259,8 +259,10 @@ class Reconciler:
         actions: Actions,
         clock: Clock,
         rng: random.Random,
+        lingers: Callable[[Key], str] = lambda key: "",
     ) -> None:
-        self._backend, self._catalog, self._records = backend, catalog, records
+        """`lingers` says why a deleted object must stay although it has no members, or returns ""."""
+        self._backend, self._catalog, self._records, self._lingers = backend, catalog, records, lingers
         self._event_log, self._actions, self._clock, self._rng = event_log, actions, clock, rng
         self._failed_rollouts = FailedRollouts(catalog, records, event_log, clock)
         self._health_timers = HealthTimers()
@@ -341,7 +343,9 @@ class Reconciler:
         observed, settled, outcomes = self._settle(desired, listed, record.ledger, before)
         desired = remaining(desired, observed, settled.ledger)
         if document.removed and is_deletion_done(observed, settled.ledger):
-            return await self._finish_deletion(document, world)
+            if not (why := self._lingers(key)):
+                return await self._finish_deletion(document, world)
+            desired = replace(desired, hold_removal=why)
         differs = await self._differs_from_backup(desired, observed, settled.ledger)
         if differs:
             desired = replace(desired, hold=backup_hold(key))

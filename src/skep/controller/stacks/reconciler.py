@@ -89,8 +89,10 @@ class StackReconciler:
         workloads: WorkloadAccess,
         clock: Clock,
         rng: random.Random,
+        lingers: Callable[[Key], str] = lambda key: "",
     ) -> None:
-        self._catalog, self._records, self._event_log = catalog, records, event_log
+        """`lingers` says why a deleted stack must stay although nothing is left of it, or returns ""."""
+        self._catalog, self._records, self._event_log, self._lingers = catalog, records, event_log, lingers
         self._clusters, self._workloads, self._clock, self._rng = clusters, workloads, clock, rng
         self.owned = OwnedWorkloads(catalog)
         self._checks: dict[Key, _ClusterCheck] = {}
@@ -129,7 +131,7 @@ class StackReconciler:
             await self._records.write(record)
         facts = await self._facts(document, record, check.cluster, check.facts)
         if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
-            if not (hold := await self._clusters.remove_objects(document, check.cluster, record)):
+            if not (hold := await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)):
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
         plan = plan_stack(facts, self._clock.wall_s())
