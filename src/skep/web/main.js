@@ -1,6 +1,6 @@
 // Starts the page: signs in with the key from the link, loads the overview, and shows the first screen.
 
-import { ApiError, get, RETRY_MS, request, sleep } from "./core/api.js";
+import { ApiError, get, orUnreachable, RETRY_MS, request, sleep, staleSeconds } from "./core/api.js";
 import { byId, h, patch } from "./core/dom.js";
 import { applyUpdate, Feed } from "./core/feed.js";
 import { capitalized } from "./core/format.js";
@@ -8,6 +8,7 @@ import { setTab, startFrame, startTheme } from "./core/frame.js";
 import { startInput } from "./core/input.js";
 import { emptyState } from "./core/parts.js";
 import { startRouter } from "./core/router.js";
+import { startServers } from "./core/servers.js";
 import { load, onSaved, save } from "./core/storage.js";
 import { store } from "./core/store.js";
 import { startClock } from "./core/time.js";
@@ -82,10 +83,11 @@ async function connect() {
   for (;;) {
     try {
       if (key) await saveKey(key);
-      const [snapshot, session] = await Promise.all([get("/v1/overview"), get("/v1/session")]);
+      const [response, session] = await Promise.all([request("/v1/overview"), get("/v1/session")]);
+      const snapshot = await orUnreachable(response.json());
       store.session = /** @type {Session} */ (session);
       pageVersion = store.session.version;
-      applyUpdate(/** @type {Overview} */ (snapshot));
+      applyUpdate(/** @type {Overview} */ (snapshot), staleSeconds(response));
       return true;
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
@@ -127,6 +129,7 @@ async function start() {
   document.body.className = "";
   startClock();
   startFrame(access.signal);
+  if (store.session.shared) startServers(access.signal);
   startInput(access.signal);
   startRouter(loadScreen, access.signal);
   new Feed((error) => {

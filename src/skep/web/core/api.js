@@ -8,7 +8,7 @@ import { load } from "./storage.js";
  * @typedef {object} StreamOptions
  * @property {string} [lastEventId] Start after this event.
  * @property {number} [silenceSeconds] Reconnect if the server sends nothing for this long.
- * @property {() => void} [onOpen]
+ * @property {(response: Response) => void} [onOpen] May throw ApiError.
  * @property {() => void} [onHeartbeat]
  * @property {(error: ApiError) => void} [onError] The connection broke, and will be retried.
  */
@@ -49,8 +49,14 @@ export async function request(path, init = {}, key = load("key")) {
   return response;
 }
 
+/** The age of a response that was given while no server leads, or else null. @param {Response} response */
+export function staleSeconds(response) {
+  const age = response.headers.get("Skep-Stale");
+  return age === null ? null : Number(age) || 0;
+}
+
 /** @template T @param {Promise<T>} transfer @param {AbortSignal | null} [signal] */
-async function orUnreachable(transfer, signal) {
+export async function orUnreachable(transfer, signal) {
   try {
     return await transfer;
   } catch {
@@ -121,7 +127,7 @@ async function* readEvents(path, signal, { lastEventId, silenceSeconds = SILENCE
     const headers = lastEventId ? { "Last-Event-ID": lastEventId } : undefined;
     const response = await request(path, { headers, signal: AbortSignal.any([signal, connection.signal]) });
     const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader();
-    onOpen?.();
+    onOpen?.(response);
     let unparsed = "";
     while (reader) {
       const { value, done } = await orUnreachable(reader.read(), signal);

@@ -4,7 +4,7 @@
 // and broadcasts their messages. A tab that has missed a message catches up with a short request of its own.
 // A tab takes the lead when it becomes visible, when the leader closes, or when the leader falls silent.
 
-import { ApiError, get, stream } from "./api.js";
+import { ApiError, get, staleSeconds, stream } from "./api.js";
 import { onSaved } from "./storage.js";
 import { store } from "./store.js";
 import { now, setClock } from "./time.js";
@@ -85,6 +85,7 @@ export class Feed {
     return stream("/v1/overview/stream", onEvent, signal, {
       lastEventId: version,
       silenceSeconds: SILENCE_SECONDS,
+      onOpen: rejectStale,
       onHeartbeat: () => this.#broadcast({ type: "heartbeat", version }),
       onError: () => this.#broadcast({ type: "offline" }),
     });
@@ -155,7 +156,12 @@ export class Feed {
       if (version === store.version) this.#apply(/** @type {Update} */ (data));
       done.abort();
     };
-    const options = { lastEventId: version, silenceSeconds: SILENCE_SECONDS, onError: () => done.abort() };
+    const options = {
+      lastEventId: version,
+      silenceSeconds: SILENCE_SECONDS,
+      onOpen: rejectStale,
+      onError: () => done.abort(),
+    };
     await stream("/v1/overview/stream", onEvent, done.signal, options).catch((error) => this.#handleError(error));
   }
 
@@ -192,11 +198,18 @@ export class Feed {
   }
 }
 
-/** @param {Update} update */
-export function applyUpdate(update) {
+/** While no server leads, the page keeps its data: a follower knows no replicas. @param {Response} response */
+function rejectStale(response) {
+  if (staleSeconds(response) !== null) throw new ApiError(503);
+}
+
+/** @param {Update} update @param {number | null} [ageSeconds] Given if no server leads. */
+export function applyUpdate(update, ageSeconds = null) {
   setClock(update.atSeconds);
   store.apply(update);
-  markCurrent();
+  if (ageSeconds === null) return markCurrent();
+  store.currentAtSeconds = now() - ageSeconds;
+  store.setOnline(false);
 }
 
 function markCurrent() {

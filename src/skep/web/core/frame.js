@@ -65,7 +65,8 @@ function drawConnection() {
   document.body.classList.toggle("offline", !online);
   byId("apply").hidden = !online || session.role === "viewer";
   patch(byId("session"), `${session.name} (${session.role}) on ${session.hostname} · skep ${session.version}`);
-  const label = h("span", { class: "wide-label" }, online ? "Live" : "Server unreachable. This data is ");
+  const outage = session.shared ? "Not live" : "Server unreachable";
+  const label = h("span", { class: "wide-label" }, online ? "Live" : `${outage}. This data is `);
   const age = !online && since(store.currentAtSeconds, " old");
   patch(byId("connection"), online ? h("i", { class: "live-dot" }) : icon("needs-you"), h("span", null, label, age));
 }
@@ -92,7 +93,8 @@ function announceChanges(signal) {
   let known = new Map(store.problems);
   let wasOnline = store.online;
   store.subscribe((change) => {
-    if (store.online !== wasOnline) announce(store.online ? "Connected again" : "The server is unreachable");
+    const outage = store.session.shared ? "The page is not live" : "The server is unreachable";
+    if (store.online !== wasOnline) announce(store.online ? "Connected again" : outage);
     wasOnline = store.online;
     if (!change.problems.size) return;
     const added = [...store.problems.values()].filter(({ id, attention }) => known.get(id)?.attention !== attention);
