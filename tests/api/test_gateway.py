@@ -3,15 +3,18 @@
 import asyncio
 import json
 import socket
+import time
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import replace
 from io import BytesIO
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import aiohttp
 import pytest
 
+from skep.api import leader_watch
 from skep.api.gateway import Waits
 from skep.api.peer_keys import PeerKeys
 from skep.api.server import BODY_BYTES_MAX
@@ -19,7 +22,7 @@ from skep.model.spec import Key
 from skep.model.state import Event
 from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import DEADLINE_S, Running
-from tests.api.shared_servers import Server, seen, serving
+from tests.api.shared_servers import PATIENT, Server, seen, serving
 
 WEB = "/v1/workloads/web"
 SCALE, EXEC = f"{WEB}/scale", f"{WEB}.3/exec"
@@ -295,8 +298,27 @@ async def test_without_a_store_changes_and_terminals_fail_at_once(a: Server, b: 
         assert (answer.status, "skep-leader" in answer.headers) == (503, False)
         assert "cannot use the store etcd://db:2379: no member responds" in answer.json()["error"]
         async with server.client.ws_connect(EXEC) as opened:
+            await opened.send_json({"type": "start"})
             assert [json.loads(message.data)["reason"] async for message in opened] == ["Unavailable"]
     assert a.plane.asked_by == []
+
+
+async def test_a_full_store_counts_as_lost_and_its_data_ages(a: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Such a store still responds to reads, so its own age stays 0."""
+    await a.ask("GET", WEB)
+    a.lose_store(0.0)
+    monkeypatch.setattr(leader_watch, "time", SimpleNamespace(monotonic=lambda: time.monotonic() + 1000))
+    assert (await a.ask("POST", SCALE, {"count": 7})).json()["reason"] == "NoLeader"
+    assert int((await a.ask("GET", WEB)).headers["skep-stale"]) >= 1000
+
+
+async def test_the_state_managers_status_outwaits_a_crash(tmp_path: Path) -> None:
+    async with serving("c", tmp_path, replace(PATIENT, read_s=0)) as c:
+        counts = asyncio.create_task(c.ask("GET", "/status"))
+        await seen(lambda: c.arrived)
+        assert "skep-stale" in (await c.ask("GET", WEB)).headers
+        c.follow(c)
+        assert "skep-stale" not in (await counts).headers
 
 
 async def test_without_a_store_reads_come_from_the_former_leader(a: Server, b: Server) -> None:

@@ -82,6 +82,7 @@ class Attempt:
         self._headers[ROLE] = (Role.ADMIN if state.get("may_change") is True else Role.VIEWER).value
         if accepts_stale:
             self._headers[ACCEPT_STALE] = "1"
+        self._response: aiohttp.ClientResponse | None = None
         self._unsent: list[Message] = []
         self._is_terminal_open = False
         self.may_have_arrived = self.is_misdirected = self.is_answered = False
@@ -98,11 +99,14 @@ class Attempt:
                 timeout=aiohttp.ClientTimeout(connect=connect_s, sock_read=silence_s),
                 skip_auto_headers=("Content-Type", "Accept-Encoding"),
                 trace_configs=[tracing],
-                middlewares=[_send_once],
+                middlewares=[self._send_once],
             ) as session:
                 await (self._request if self._call.scope["type"] == "http" else self._terminal)(session)
         except (_NoResponseError, aiohttp.ClientError, OSError, ValueError) as error:
             self.fault = _fault(error.__cause__ if isinstance(error, _NoResponseError) else error)
+        finally:
+            if self._response:  # only now: the session aborts its connection, which is quicker with a frozen server
+                self._response.close()
 
     async def finish(self) -> None:
         """Send the rest of the response. An interrupted stream or terminal ends as if the server had stopped."""
@@ -110,6 +114,15 @@ class Attempt:
             self._call.scope["state"]["close_websocket"]()
         for message in self._unsent:
             await self._call.send(message)
+
+    async def _send_once(
+        self, request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+    ) -> aiohttp.ClientResponse:
+        try:
+            self._response = await send(request)
+        except (aiohttp.ClientError, OSError) as error:
+            raise _NoResponseError from error
+        return self._response
 
     async def _on_connected(self, *_: object) -> None:
         self.may_have_arrived = True
@@ -181,13 +194,6 @@ class Attempt:
                     await other.send_str(message["text"])
                 elif message.get("bytes") is not None:
                     await other.send_bytes(message["bytes"])
-
-
-async def _send_once(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
-    try:
-        return await send(request)
-    except (aiohttp.ClientError, OSError) as error:
-        raise _NoResponseError from error
 
 
 def _fault(error: BaseException | None) -> str:

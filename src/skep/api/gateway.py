@@ -16,10 +16,11 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.errors import Incidents, Problem, on_http_error, problem_response
 from skep.api.forwarding import MISDIRECTED, Attempt, Call
+from skep.api.leader_watch import LeaderWatch
 from skep.api.leadership import Leadership
 from skep.api.peer_keys import PeerKeys
 from skep.api.routes import create_api
-from skep.api.server import BodyLimit
+from skep.api.server import BodyLimit, ServerTimeouts
 from skep.api.web_server import WebServer
 from skep.logs import log
 from skep.model.dataclass import dataclass
@@ -37,14 +38,14 @@ _LOCAL = re.compile(r"/(healthz|readyz|metrics|v1/(session|web/link|openapi\.jso
 _STORED = re.compile(r"/v1/(groups|workloads|stacks)/[^/]+/(spec|history)")
 """The paths that need only the store."""
 
-POLL_S = 0.1
-"""The interval between checks for a change of leader, and between attempts to reach the leader."""
+_COUNTS = "/status"
+"""Its clients know nothing of stale data, and would read a follower's copy as an outage. It waits like a change."""
+
+RETRY_S = 0.1
+"""The interval between attempts to reach the leader."""
 
 GRACE_S = 0.5
 """After a change of leader, the former one may still confirm a change for this long."""
-
-LOST_S = 3.0
-"""The store counts as lost if it has been failing for this long. An election in etcd takes less."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +67,7 @@ class Gateway:
 
     def __init__(self, leadership: Leadership, web: WebServer | None, waits: Waits | None = None) -> None:
         self._leadership, self._web, self._waits = leadership, web, waits or Waits()
-        self._keys, self._watch = PeerKeys(leadership), _LeaderWatch(leadership)
+        self._keys, self._watch = PeerKeys(leadership), LeaderWatch(leadership)
         self._built: tuple[ControlPlaneApi, ASGIApp] | None = None
         self._as_follower = Incidents(BodyLimit(self._read_and_route))
         self._last_warning = ""
@@ -117,14 +118,14 @@ class Gateway:
 
     async def _serve_stale(self, call: Call) -> None:
         """While a leader exists but is unreachable, no change of leader would end a stream. It gets a time limit."""
-        view = self._leadership.view()
-        if view.store_age_s is None:
+        view, age_s = self._leadership.view(), self._watch.data_age_s()
+        if age_s is None:
             await _refuse(call, _no_leader(view))
             return
 
         async def send(message: Message) -> None:
             if message["type"] == "http.response.start":
-                message = {**message, "headers": [*message["headers"], (STALE, b"%.0f" % (view.store_age_s or 0))]}
+                message = {**message, "headers": [*message["headers"], (STALE, b"%.0f" % age_s)]}
             await call.send(message)
 
         await self._serve(call.scope, call.receive, send, self._waits.read_s if view.leader else None)
@@ -175,9 +176,9 @@ class Gateway:
 
     async def _reach_leader(self, call: Call) -> None:
         """Wait for a leader. An expired holder is tried too: only this server may have lost the store."""
-        left_s = self._waits.read_s if call.is_read else self._waits.change_s
+        left_s = self._waits.read_s if call.is_read and call.scope["path"] != _COUNTS else self._waits.change_s
         while not self._watch.is_leading():
-            began_s, is_lost = time.monotonic(), _is_store_lost(self._leadership.view())
+            began_s, is_lost = time.monotonic(), self._watch.is_store_lost()
             attempt = await self._forward(call, self._waits.probe_s if is_lost else max(left_s, self._waits.probe_s))
             if call.gone.done() or (attempt and attempt.is_answered):
                 return
@@ -194,7 +195,7 @@ class Gateway:
             if is_lost or time.monotonic() - began_s >= left_s:
                 await self._give_up(call, attempt)
                 return
-            await asyncio.sleep(POLL_S)
+            await asyncio.sleep(RETRY_S)
             left_s -= time.monotonic() - began_s
         await self._serve(call.scope, call.receive, call.send)
 
@@ -202,7 +203,7 @@ class Gateway:
         """A read gets the last observations of the former leader, or else this server's copy of the store."""
         view = self._leadership.view()
         reason = _no_leader(view)
-        if attempt and view.leader and not _is_store_lost(view):
+        if attempt and view.leader and not self._watch.is_store_lost():
             reason = (
                 f"server {view.server} cannot reach the leader {view.leader} at {view.address}: {attempt.fault}. "
                 "If this lasts, check the leader's --advertise and --peer-listen"
@@ -239,54 +240,10 @@ class Gateway:
         return attempt
 
 
-class _LeaderWatch:
-    """Notices changes of leader for all running requests."""
-
-    def __init__(self, leadership: Leadership) -> None:
-        self._leadership = leadership
-        self._seen: object = None
-        self._changed = asyncio.Event()
-        self._polling: asyncio.Task[None] | None = None
-        self.is_closed = False
-
-    def is_leading(self) -> bool:
-        """The role follows the clock. A front that has just woken from a pause may still say that it is ready."""
-        return self._leadership.front().is_ready() and self._leadership.view().role == "leader"
-
-    def next_change(self) -> asyncio.Event:
-        """An event that is set when the present leadership ends, or at `close`."""
-        if not self.is_closed:
-            self._polling = self._polling or asyncio.create_task(self._poll(), name="leader watch")
-            self._look()
-        return self._changed
-
-    async def close(self) -> None:
-        self.is_closed = True
-        self._changed.set()
-        if self._polling:
-            self._polling.cancel()
-            await asyncio.wait([self._polling])
-
-    async def _poll(self) -> None:
-        while True:
-            await asyncio.sleep(POLL_S)
-            self._look()
-
-    def _look(self) -> None:
-        view = self._leadership.view()
-        if (now := (view.term, view.leader, self.is_leading())) != self._seen:
-            self._changed.set()
-            self._seen, self._changed = now, asyncio.Event()
-
-
 _OUTCOME_UNKNOWN = (
     "the leader received the request but did not respond, so the outcome is unknown: "
     "check with `skep status` before you repeat it"
 )
-
-
-def _is_store_lost(view: LeaderView) -> bool:
-    return bool(view.store_error) and (view.store_age_s is None or view.store_age_s >= LOST_S)
 
 
 def _no_leader(view: LeaderView) -> str:
@@ -301,10 +258,12 @@ async def _refuse(call: Call, reason: str, code: str = "Unavailable") -> None:
         await problem_response(503, Problem(reason, code))(call.scope, call.receive, call.send)
         return
     socket = WebSocket(call.scope, call.receive, call.send)
-    with suppress(WebSocketDisconnect, OSError):
+    with suppress(WebSocketDisconnect, OSError, TimeoutError):
         await socket.accept()
-        await socket.send_json({"type": "error", "error": reason, "reason": "Unavailable"})
-        await socket.close()
+        start = await asyncio.wait_for(socket.receive(), ServerTimeouts().request_s)  # clients send it before they read
+        if start["type"] == "websocket.receive":
+            await socket.send_json({"type": "error", "error": reason, "reason": "Unavailable"})
+            await socket.close()
 
 
 async def _first(*ends: "asyncio.Event | asyncio.Future[Any]", timeout_s: float | None = None) -> None:
