@@ -28,7 +28,7 @@ SILENCE_S = 90.0
 """The server pings every 20 s. A longer silence means that it hangs."""
 
 SERVER_STOPS = 1012
-"""The WebSocket close code of a server that shuts down."""
+"""The WebSocket close code of a server that shuts down, and of a change of leader."""
 
 
 def exec_command(
@@ -175,7 +175,8 @@ class _Session:
                 self._on_message(json.loads(bytes(event.data)))
         close = self._protocol.close_rcvd
         if self._last is None and (close or not data or self._protocol.parser_exc):
-            reason = "it is shutting down" if close and close.code == SERVER_STOPS else close or "it stopped"
+            is_planned = close and close.code == SERVER_STOPS
+            reason = "it is shutting down, or the leader has changed" if is_planned else close or "it stopped"
             note = "; the command may still be running" if self._requested else ""
             raise ConnectionLost(f"lost the connection to the server at {self._client.path}: {reason}{note}")
 
@@ -184,8 +185,9 @@ class _Session:
             self._client.decode(response.status_code, bytes(response.body))
         if self._protocol.handshake_exc is not None:
             raise Failure(f"the server at {self._client.path} does not support exec: upgrade and restart it")
-        self._queue("start", **self._start, **_window_size())
-        self._requested = True
+        if self._protocol.close_rcvd is None:  # the server may close right after the handshake
+            self._queue("start", **self._start, **_window_size())
+            self._requested = True
 
     def _on_message(self, message: dict[str, Any]) -> None:
         if message["type"] == "started":
