@@ -49,6 +49,20 @@ async def test_a_connection_that_breaks_is_unavailable(tmp_path: Path) -> None:
         await engine.close()
 
 
+async def test_calls_that_outlive_their_connection_are_unavailable(tmp_path: Path) -> None:
+    asked = asyncio.Event()
+
+    async def say_nothing(head: str, writer: asyncio.StreamWriter) -> None:
+        asked.set()
+
+    async with serving(tmp_path / "s", say_nothing) as endpoint:
+        engine = DockerEngine(endpoint, 1)
+        calls = asyncio.gather(engine.info(), engine.info(), return_exceptions=True)
+        await asked.wait()
+        await engine.close()
+        assert [type(outcome) for outcome in await calls] == [UnavailableError] * 2
+
+
 async def test_an_answer_that_does_not_come_ends_in_time(tmp_path: Path) -> None:
     over = asyncio.Event()
 

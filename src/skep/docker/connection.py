@@ -202,6 +202,9 @@ class Request:
         return content | ({"X-Registry-Auth": self.registry_auth} if self.registry_auth else {})
 
 
+_CLOSED = "skep has closed the connection"
+
+
 class _RefusedError(Exception):
     """An error response, with the engine's message."""
 
@@ -239,12 +242,15 @@ class Connection:
         self.classic = False
         self._negotiating = asyncio.Lock()
         self._failure: Exception | None = None
+        self._is_closed = False
 
     def duplicate(self) -> "Connection":
         """A connection to the same engine that shares no sockets with this one. The caller closes it."""
         return Connection(self.endpoint, 1, self._read_timeout_s, self._access)
 
     async def close(self) -> None:
+        """Calls in progress and later calls fail with UnavailableError."""
+        self._is_closed = True
         if self._session is not None:
             await self._session.close()
         if self._route is not None:
@@ -299,6 +305,8 @@ class Connection:
 
     def _opened(self) -> tuple[aiohttp.ClientSession, Route]:
         """Opens the pool on first use: it needs the running loop, and broken TLS files may be fixed later."""
+        if self._is_closed:
+            raise UnreachableError(_CLOSED)
         if self._session is None or self._route is None:
             self._route = open_route(self.endpoint, self._access)
             self._session = aiohttp.ClientSession(
@@ -468,6 +476,10 @@ class Connection:
             raise self._unavailable(what, error, "the response was cut off") from error
         except (aiohttp.ClientError, OSError, ValueError, RecursionError) as error:
             raise self._unavailable(what, error, f"{type(error).__name__}: {error}") from error
+        except AssertionError as error:  # aiohttp repeats an interrupted GET, even if its session was closed
+            if not self._is_closed:
+                raise
+            raise self._unavailable(what, error, _CLOSED) from error
 
     def _unavailable(self, what: str, error: Exception, reason: str) -> UnavailableError:
         """Also forgets the API version, because the engine may come back upgraded."""
