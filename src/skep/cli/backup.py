@@ -1,24 +1,22 @@
 """The commands `backup` and `restore`."""
 
-# pathlib is slow to import.
-# ruff: noqa: PTH100, PTH111
-
 from __future__ import annotations
 
 import os
+import re
+import sys
+from pathlib import Path
+from typing import Any
 
 from skep.cli.client import state_dir
 from skep.cli.output import ServerErrors, emit
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from typing import Any
+from skep.cli.server import Flag, settings_of
 
 
-def back_up(file: str, folder: str | None, form: str) -> None:
-    """Back up the state directory to one file.
+def back_up(file: str, form: str, **flags: Flag) -> None:
+    """Back up the store and the state directory to one file.
 
-    The server may keep running. The backup contains all specs, their history, private keys, certificates and settings.
+    Servers may keep running. The backup contains all specs, their history, private keys, certificates and settings.
     Only its owner can read it. An existing backup at FILE is replaced once the new one is complete.
 
     \b
@@ -26,39 +24,68 @@ def back_up(file: str, folder: str | None, form: str) -> None:
       skep backup /srv/backup/skep.db
       skep backup "skep-$(date +%F).db" --state-dir /srv/skep
     """
-    from pathlib import Path  # noqa: PLC0415 - slow to import
-
-    from skep.store.backup import back_up as copy  # noqa: PLC0415
-
+    folder, target = _folder(flags), _absolute(file)
     with ServerErrors():
-        done = copy(_folder(folder), Path(os.path.abspath(os.path.expanduser(file))))
-    _report(done, form, f"backed up {_folder(folder)} to {done.path}")
+        if _names_a_store(flags):
+            from skep import store_commands  # noqa: PLC0415 - slow to import
+
+            settings = settings_of(flags)
+            source, done = str(settings.store), store_commands.back_up(settings, target)
+        else:
+            from skep.store import backup  # noqa: PLC0415
+
+            source, done = str(folder), backup.back_up(folder, target)
+    _report(done, form, f"backed up {source} to {done.path}")
 
 
-def restore(file: str, force: bool, folder: str | None, form: str) -> None:
-    """Restore the state directory from a backup.
+def restore(file: str, force: bool, form: str, **flags: Flag) -> None:
+    """Restore the store and the state directory from a backup.
 
-    Stop the server first. The directory must be empty unless you pass --force. When the server starts again, containers
-    and machines that match the restored specs keep running. Actions that were in progress are discarded.
+    Stop all servers first. The store must be empty unless you pass --force. When skep starts again, containers and
+    machines that match the restored specs keep running. Actions that were in progress are discarded.
 
     \b
     Examples:
       skep restore /srv/backup/skep.db
       skep restore skep-2026-12-18.db --state-dir /srv/skep --force
     """
-    from pathlib import Path  # noqa: PLC0415 - slow to import
-
-    from skep.store.backup import restore as put_back  # noqa: PLC0415
-
+    folder, source = _folder(flags), _absolute(file)
     with ServerErrors():
-        done = put_back(Path(os.path.abspath(os.path.expanduser(file))), _folder(folder), force=force)
-    _report(done, form, f"restored {done.path}")
+        if _names_a_store(flags):
+            from skep import store_commands  # noqa: PLC0415 - slow to import
+
+            settings = settings_of(flags)
+            target, done = str(settings.store), store_commands.restore(settings, source, force=force)
+        else:
+            from skep.store import backup  # noqa: PLC0415
+
+            target, done = str(folder), backup.restore(source, folder, force=force)
+            if _names_a_store(flags):
+                sys.stderr.write(
+                    f"skep: the restored skep.toml names another store. To restore that one too, run this command "
+                    f"again with --force. To use {folder} instead, remove the setting `store`\n"
+                )
+    _report(done, form, f"restored {target}")
 
 
-def _folder(folder: str | None) -> Any:
-    from pathlib import Path  # noqa: PLC0415
+def _absolute(path: str) -> Path:
+    return Path(os.path.abspath(os.path.expanduser(path)))  # noqa: PTH100, PTH111 - `..` is removed, links stay
 
-    return Path(os.path.abspath(os.path.expanduser(folder) if folder else state_dir(os.environ, os.getuid())))
+
+def _folder(flags: dict[str, Flag]) -> Path:
+    return _absolute(str(flags.get("state_dir") or state_dir(os.environ, os.getuid())))
+
+
+def _names_a_store(flags: dict[str, Flag]) -> bool:
+    """Whether the settings are needed. They may be invalid, for example until a restore brings their files back."""
+    if flags.get("store") or os.environ.get("SKEP_STORE"):
+        return True
+    named = flags.get("config") or os.environ.get("SKEP_CONFIG")
+    try:
+        text = (_absolute(str(named)) if named else _folder(flags) / "skep.toml").read_text("utf-8-sig", "replace")
+    except OSError:
+        return bool(named)
+    return bool(re.search(r"""^\s*["']?store["']?\s*=""", text, re.MULTILINE))
 
 
 def _report(done: Any, form: str, what: str) -> None:

@@ -432,11 +432,6 @@ DEPLOY = (
 )
 
 
-STATE_DIR = Parameter(
-    "folder", "--state-dir", metavar="PATH", help="State directory of the server. [env: SKEP_STATE_DIR]"
-)
-
-
 def _days(lasts: int) -> Parameter:
     return Parameter(
         "days", "--days", metavar="N", convert=days, default=lasts, help=f"Validity in days. [default: {lasts}]"
@@ -664,8 +659,18 @@ COMMANDS = (
     Command("serve", "server:serve", client=False, settings=True),
     Command("systemd-unit", "server:systemd_unit", client=False, settings=True),
     Command("down", "server:down", OUTPUT, client=False, settings=True),
-    Command("backup", "backup:back_up", FILE, STATE_DIR, OUTPUT, client=False),
-    Command("restore", "backup:restore", FILE, FORCE, STATE_DIR, OUTPUT, client=False),
+    Command("backup", "backup:back_up", FILE, OUTPUT, client=False, settings=True),
+    Command("restore", "backup:restore", FILE, FORCE, OUTPUT, client=False, settings=True),
+    Command(
+        "store copy",
+        "store:copy",
+        Parameter("source", metavar="FROM", completes="file"),
+        Parameter("target", metavar="TO", completes="file"),
+        Parameter("force", "--force", switch=True, help="Replace the state in TO, and accept a FROM that has moved."),
+        OUTPUT,
+        client=False,
+        settings=True,
+    ),
     Command("version", "status:version", OUTPUT),
     Command("completion", "click_parser:completion", Parameter("shell", choices=("bash", "zsh", "fish")), client=False),
 )
@@ -679,6 +684,7 @@ SECTIONS = {
     "plugin": "Manage external plugins, and find their leftovers.",
     "certs": "Create, renew and list TLS certificates.",
     "config": "Validate settings and specs.",
+    "store": "Move skep's state between stores.",
 }
 """Help text of each command that has subcommands."""
 
