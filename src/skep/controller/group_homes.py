@@ -9,11 +9,10 @@ from dataclasses import replace
 from skep.controller.clusters import Place, Topology
 from skep.controller.repository import SpecCatalog
 from skep.model.errors import NotFoundError, UnavailableError
-from skep.model.leadership import Home, Host
+from skep.model.leadership import LIVES_ELSEWHERE, Home, Host
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import Role
 from skep.model.views import ChangeView, PlanView
-from skep.planner.messages import LIVES_ELSEWHERE
 from skep.ports import Plugins, StaysOnHost, Store, can
 from skep.store.documents import HOMES_PATH, decode, encode, home_path, spec_of
 

@@ -13,10 +13,10 @@ from skep.controller.reconciler import LastReconcile
 from skep.controller.revisions import revision_at, sized_like
 from skep.model.dataclass import dataclass
 from skep.model.images import same_image
+from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record
-from skep.planner.messages import LIVES_ELSEWHERE
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of

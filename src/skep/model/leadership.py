@@ -4,6 +4,9 @@ from typing import Literal
 
 from skep.model.dataclass import dataclass
 
+LIVES_ELSEWHERE = "lives on server"
+"""Part of every hold that is due to a group on another server's host."""
+
 
 @dataclass(frozen=True, slots=True)
 class Candidate:

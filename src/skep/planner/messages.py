@@ -79,9 +79,6 @@ _INCOMPLETE = "an image listed in Images is missing or outdated"
 
 _FOLLOW_COUNT = ("UpdateConfig.Parallelism", "UpdateConfig.Delay", "RollbackConfig.Parallelism")
 
-LIVES_ELSEWHERE = "lives on server"
-"""Part of every hold that is due to a group on another server's host."""
-
 _NOT_REPAIRED = "repair needed"
 _RENEWED = "this host's credentials have changed"
 

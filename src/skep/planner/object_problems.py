@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from skep.model.dataclass import dataclass
+from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ProblemView
 from skep.model.plan import Note
 from skep.model.spec import Kind
@@ -17,7 +18,7 @@ from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
 from skep.planner.container_spec import OUT_OF_MEMORY
 from skep.planner.members import LASTING_MAX_S
-from skep.planner.messages import LIVES_ELSEWHERE, LOST_BUILD, NOT_STARTED, UNBUILT_IMAGE, UNLISTED_IMAGE
+from skep.planner.messages import LOST_BUILD, NOT_STARTED, UNBUILT_IMAGE, UNLISTED_IMAGE
 
 AT_ONCE, NEVER = 0.0, math.inf
 RETRYING_S = 60.0

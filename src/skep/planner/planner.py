@@ -8,6 +8,7 @@ own removals, and planning again while it runs adds nothing. For managers, `quor
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
+from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind
 from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
@@ -15,7 +16,6 @@ from skep.model.views import EffectView
 from skep.planner import health, replicas, rollout
 from skep.planner.draft import Draft
 from skep.planner.members import ENDED, LASTING_MAX_S, Census, first_to_go, health_known, is_current, keep_order, take
-from skep.planner.messages import LIVES_ELSEWHERE
 from skep.planner.placement import STREAK_FULL
 
 CONVERGING_S = 1.0

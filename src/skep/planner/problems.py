@@ -8,10 +8,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.dataclass import dataclass
+from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.nodes import Drain
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView
 from skep.model.state import Life, Role
-from skep.planner.messages import LIVES_ELSEWHERE
 from skep.planner.object_problems import (
     ELSEWHERE,
     NEVER,
