@@ -321,6 +321,11 @@ async def test_the_state_managers_status_outwaits_a_crash(tmp_path: Path) -> Non
         assert "skep-stale" not in (await counts).headers
 
 
+async def test_the_first_status_of_a_term_waits_for_observations(a: Server) -> None:
+    a.plane.script.extend([(replace(WORKLOAD, current=0, observed_age_s=-1),), (WORKLOAD,)])
+    assert (await a.ask("GET", "/status")).json()[0]["CurrentCount"] == 2
+
+
 async def test_without_a_store_reads_come_from_the_former_leader(a: Server, b: Server) -> None:
     a.lose_store(42.0)
     b.lose_store(43.0)

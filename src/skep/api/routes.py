@@ -132,13 +132,18 @@ def _submit_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
     return router
 
 
-def _reference_status_router(front: ControlPlaneApi) -> APIRouter:
+def _reference_status_router(front: ControlPlaneApi, *, is_new_term: bool) -> APIRouter:
+    """Requests that have waited for a new leader arrive before its first observations, so they wait for those too."""
     router, texts = APIRouter(tags=["reference"]), Texts(reference_text)
 
     @router.get("", operation_id="reference_status", response_model=list[StatusBody], responses=COMMON_ERRORS)
     async def status() -> Response:
         """List all workloads as indented JSON, in the state manager's format."""
+        nonlocal is_new_term
         listed = await front.listed(Kind.WORKLOAD)
+        if is_new_term and min(listed.ages_s, default=0) < 0:
+            listed = await front.listed(Kind.WORKLOAD, fresh=True)
+        is_new_term = False
         return Response(reference_body(await texts.of(listed.views)), media_type="application/json")
 
     return router
@@ -188,7 +193,7 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None, leadership:
     routers = _Routers(app, front, web, leadership)
     app.include_lazily("", lambda: [health_router(front, leadership)])
     app.include_lazily("/submit", lambda: [_submit_router(front, routers.parser)])
-    app.include_lazily("/status", lambda: [_reference_status_router(front)])
+    app.include_lazily("/status", lambda: [_reference_status_router(front, is_new_term=leadership is not None)])
     app.include_lazily("/metrics", routers.metrics)
     app.include_lazily("/v1", routers.others)
     app.include_lazily("/v1/status", lambda: [_status_router(front, routers.listing)])
