@@ -51,6 +51,7 @@ def test_a_key_is_forgotten_as_by_free(server: Running, front: FrontDouble, plur
                 "effects": [],
                 "stack": None,
                 "rotated": [],
+                "notes": [],
             }
         ],
     )

@@ -70,6 +70,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "effects": [effect("remove", 2), effect("keep", 3)],
                 "stack": None,
                 "rotated": [],
+                "notes": [],
             },
             {
                 "key": "workload/new",
@@ -80,6 +81,7 @@ def test_apply_stores_all_files_and_says_what_changed(server: Running, front: Fr
                 "effects": [effect("create", 1)],
                 "stack": None,
                 "rotated": [],
+                "notes": [],
             },
         ],
     )
@@ -426,6 +428,8 @@ def test_the_openapi_document_names_every_route_and_every_field(server: Running)
         "/v1/delete",
         "/v1/status",
         "/v1/session",
+        "/v1/leader",
+        "/v1/leader/take",
         "/v1/web/link",
         "/v1/clusters",
         "/v1/clusters/{name}/recover",
