@@ -14,6 +14,7 @@ from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import GROUP_TAG
 from skep.controller.repository import SpecCatalog
+from skep.controller.workload_index import name_term, port_terms
 from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind
 from skep.model.errors import (
@@ -499,10 +500,11 @@ class ConflictCheck:
 
     async def refuse(self, specs: Sequence[Spec]) -> None:
         """Raise RefusedError with one line for each conflict."""
-        stored = await self._stored(Kind.GROUP)
-        if any(map(self._may_be_swarm, self._clusters(specs, stored).values())):
-            stored += await self._stored(Kind.WORKLOAD)
+        stored = [document for document in await self._catalog.list(Kind.GROUP) if not document.removed]
         workloads = [spec for spec in specs if isinstance(spec, WorkloadSpec)]
+        if any(map(self._may_be_swarm, self._clusters(specs, stored).values())):
+            terms = [term for spec in workloads for term in (name_term(spec.name), *port_terms(spec))]
+            stored += [document for document in await self._catalog.workloads_with(terms) if not document.removed]
         groups = [spec for spec in specs if isinstance(spec, GroupSpec)]
         conflicts = [
             *self._of_groups(groups, stored),
@@ -513,11 +515,8 @@ class ConflictCheck:
         if conflicts:
             raise RefusedError("\n".join(conflicts))
 
-    async def _stored(self, kind: Kind) -> list[SpecDocument]:
-        return [document for document in await self._catalog.list(kind) if not document.removed]
-
     def _may_be_swarm(self, cluster: str) -> bool:
-        """Workloads conflict only on a Swarm, so other applies need not read thousands of them."""
+        """Workloads conflict only on a Swarm."""
         is_static = self._static.has(cluster)
         return not is_static or self._static.known(cluster).kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC)
 

@@ -11,7 +11,8 @@ from dataclasses import field, replace
 from itertools import count
 from weakref import WeakValueDictionary
 
-from skep.controller.container_inventory import LISTING_S, Found, Listing
+from skep.controller.container_inventory import Found, Listing
+from skep.controller.engine_listings import LISTING_S
 from skep.controller.ownership import OwnerProbes
 from skep.model.dataclass import dataclass
 from skep.model.engine import Container

@@ -231,8 +231,8 @@ class Commands:
         require_one([*wanted], if_generation)
         for key in wanted:
             await self.require_generation(key, if_generation)
-        existing = {d.key for d in await self._catalog.list()}
-        return await self._remove(wanted & existing, self._author(who, why), cascade)
+        existing = {key for key in sorted(wanted) if await self._catalog.get(key)}
+        return await self._remove(existing, self._author(who, why), cascade)
 
     async def remove(
         self,
@@ -260,7 +260,8 @@ class Commands:
         A stack deletes its own workloads.
         """
         await self._refuse_owned("delete", sorted(keys))
-        places = self._topology.places([d for d in await self._catalog.list() if d.owner is None])
+        others = await self._catalog.list() if any(key.kind is Kind.GROUP for key in keys) else ()
+        places = self._topology.places([document for document in others if document.owner is None])
         dependants = _dependants(keys, places)
         if dependants and not cascade:
             names = ", ".join(str(p.key) for p in dependants)

@@ -8,11 +8,15 @@ workload's name are listed too.
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import field, replace
+from functools import partial
 
-from skep.controller.engines import PATIENCE_S, PROBES_MIN, Brake, Silence, StaticClusters, judge
+from skep.controller import rounds
+from skep.controller.engine_choices import EngineChoices
+from skep.controller.engine_listings import NO_LISTING, EngineListings, PatientCalls, WholeListing
+from skep.controller.engines import PROBES_MIN, Brake, Silence, StaticClusters, judge
 from skep.model.dataclass import dataclass
 from skep.model.engine import KILLED_CODE, ClusterSnapshot, Container
-from skep.model.errors import SkepError, UnavailableError
+from skep.model.errors import UnavailableError
 from skep.model.state import Life
 from skep.planner import container_spec, service_spec
 
@@ -130,9 +134,6 @@ class UnlistedContainers:
 
 # --- Listings
 
-LISTING_S = 10.0
-"""Timeout of a listing, which can hang on one container's lock (moby#30883)."""
-
 ENDED = frozenset({"exited", "dead"})
 """States of containers that have exited."""
 
@@ -185,37 +186,95 @@ class Listing:
     partitioned: bool
 
 
+class ClusterEngines:
+    """The state that all workloads on one cluster share."""
+
+    def __init__(self, book: StaticClusters, cluster: str) -> None:
+        self.listings = EngineListings(book, cluster)
+        self._choices: EngineChoices | None = None
+
+    def choices(self, sight: ClusterSnapshot) -> EngineChoices:
+        if self._choices is None or self._choices.sight is not sight:
+            self._choices = EngineChoices(sight)
+        return self._choices
+
+
 class ContainerInventory:
     """The in-memory inventory of one workload's containers on one cluster."""
 
     def __init__(
-        self, book: StaticClusters, cluster: str, workload: str, labels: Mapping[str, str], hidden: UnlistedContainers
+        self,
+        book: StaticClusters,
+        cluster: str,
+        workload: str,
+        labels: Mapping[str, str],
+        hidden: UnlistedContainers,
+        shared: ClusterEngines | None = None,
     ) -> None:
         """`labels` distinguish this skep's containers from others with the workload's name."""
         self.cluster, self.hidden = cluster, hidden
         self._book, self._workload, self._labels = book, workload, labels
         self._down = DownNodes(book.now_s)
         self._caches: dict[str, _EngineCache] = {}
-        self._late: dict[str, asyncio.Task[bool]] = {}
-        self._slow: set[str] = set()
-        """Engines whose listing took longer than PATIENCE_S."""
+        self._calls, self._shared = PatientCalls(book, cluster), shared or ClusterEngines(book, cluster)
 
-    async def take(self, sight: ClusterSnapshot) -> Listing:
-        """List all reachable engines concurrently. Unreachable and late engines keep their last known containers.
+    async def take(self, sight: ClusterSnapshot, busy: Collection[str] = ()) -> Listing:
+        """List the reachable engines concurrently. Unreachable and late engines keep their last known containers.
 
-        A late engine gets no second request meanwhile. If it does respond, it gets a longer timeout from then on, so
-        that a slow engine does not stay unreachable forever.
+        In a large cluster, only the engines that may hold a container are listed. `busy` have actions in flight.
         """
-        asked = [e.source for e in sight.engines if e.answers]
-        answers = dict(zip(asked, await asyncio.gather(*map(self._answers, asked)), strict=True))
-        lost = frozenset(e.source for e in sight.engines if e.lost)
-        silent = frozenset(e.source for e in sight.engines if not answers.get(e.source) and e.source not in lost)
-        found = self._found([e.source for e in sight.engines if e.source not in lost], silent)
-        unlisted = set(asked) if self.hidden.any() else {s for s in silent if s not in self._caches}
+        round, is_large = rounds.current(), self._book.is_large(self.cluster)
+        shares = round is not None and (is_large or len(round.page(self._workload)) > 1)
+        whole = await self._shared.listings.of_round(round) if round and shares else NO_LISTING
+        late = whole.silent | await self._shared.listings.catch_up() if is_large else whole.silent
+        choices = self._shared.choices(sight)
+        sources = self._holding(choices, busy) if is_large else list(choices.order)
+        asked = [source for source in sources if source not in choices.away and source not in late]
+        answers = await self._answers(asked, whole)
+        lost = choices.lost
+        silent = (choices.away | late | {source for source in asked if not answers[source]}) - lost
+        found = self._found([source for source in sources if source not in lost], silent)
+        unlisted = set(sources) - choices.away if self.hidden.any() else set(filter(self._is_unlisted, silent))
         away = self._away(sight)
         there = tuple(f for f in found if f.container.node not in away.lost)
         partitioned = sight.partitioned or away.partitioned
         return Listing(there, silent | away.silent, frozenset(unlisted), lost | away.lost, partitioned)
+
+    def _holding(self, choices: EngineChoices, busy: Collection[str]) -> list[str]:
+        """The engines that may hold a container of this workload, in the order of the settings."""
+        known = (source for source, cache in self._caches.items() if cache.containers)
+        sources = {*known, *busy, *self._book.locations(self.cluster).of(self._workload)}
+        return sorted((source for source in sources if source in choices.order), key=choices.order.__getitem__)
+
+    def _is_unlisted(self, source: str) -> bool:
+        """Whether the engine may hold containers that this process has never seen."""
+        if source in self._caches:
+            return False
+        locations = self._book.locations(self.cluster)
+        is_empty = source in locations.listed and source not in locations.of(self._workload)
+        return not (is_empty and self._book.is_large(self.cluster))
+
+    async def _answers(self, sources: Sequence[str], whole: WholeListing) -> Mapping[str, bool]:
+        """Update the inventory, and return whether each engine responded in time."""
+        answers, calls = {}, {}
+        for source in sources:
+            shared = whole.containers[source].get(self._workload, ()) if source in whole.containers else None
+            if shared is not None and self._accepts(source, shared):
+                answers[source] = True
+            else:
+                calls[source] = self._calls.answers(source, partial(self._list, source))
+        return answers | dict(zip(calls, await asyncio.gather(*calls.values()), strict=True))
+
+    def _accepts(self, source: str, answer: Sequence[Container]) -> bool:
+        """Take the engine's part of a shared listing, unless a container needs a closer look."""
+        cache = self._caches.get(source, _EngineCache())
+        listed = self._listed(cache, answer)
+        if self._doubted(cache, listed, self._book.changed(self.cluster, source, listed)):
+            return False
+        self._note_listed(listed)
+        self._caches[source] = cache
+        _merge(cache, listed, {})
+        return True
 
     def _away(self, sight: ClusterSnapshot) -> Away:
         """Classify a classic Swarm's nodes. Probes the manager again to detect a partition before any is lost."""
@@ -237,6 +296,8 @@ class ContainerInventory:
     def made(self, source: str, container: Container) -> None:
         """Record a new container, overriding stale listings. An engine's first listing is always trusted."""
         self.hidden.made(container.id, container.labels.get(container_spec.REQUEST_LABEL, ""))
+        if self._book.is_large(self.cluster):
+            self._book.locations(self.cluster).note(source, self._workload)
         cache = self._caches.get(source)
         if cache is not None and not cache.doubts(container):
             cache.containers[container.id] = container
@@ -255,51 +316,31 @@ class ContainerInventory:
     def _cache(self, source: str) -> _EngineCache:
         return self._caches.get(source) or _EngineCache()
 
-    async def _answers(self, source: str) -> bool:
-        """List the engine and return whether it responded in time. Earlier requests may be stale (W17)."""
-        if source in self._late:
-            return False
-        asking = asyncio.create_task(self._ask(source), name=f"list {self.cluster} {source}")
-        try:
-            await asyncio.wait({asking}, timeout=LISTING_S if source in self._slow else PATIENCE_S)
-        except asyncio.CancelledError:
-            asking.cancel()
-            raise
-        if asking.done():
-            return asking.result()
-        self._slow.add(source)
-        self._late[source] = asking
-        asking.add_done_callback(lambda _: self._late.pop(source))
-        return False
-
-    async def _ask(self, source: str) -> bool:
-        try:
-            async with asyncio.timeout(LISTING_S):
-                await self._list(source)
-        except (SkepError, TimeoutError) as error:
-            self._slow.discard(source)
-            reason = str(error) or f"no list of containers within {LISTING_S:.0f} s"
-            self._book.doubt(self.cluster, source, reason)
-            return False
-        self._book.heard(self.cluster, source)
-        return True
-
     async def _list(self, source: str) -> None:
         engine = self._book.engine(self.cluster, source)
         answer = await engine.containers({service_spec.STATE_LABEL: self._workload})
         # Read after the response, to include containers created or removed during the request.
         cache = self._caches.get(source, _EngineCache())
-        listed = {c.id: cache.with_cause(c) for c in answer if _counts(c) and self._concerns(c)}
-        self.hidden.listed({c.labels.get(container_spec.REQUEST_LABEL, "") for c in listed.values()}, listed)
-        self._down.listed({c.node for c in listed.values() if not _is_node_up(c)})
-        doubted = [id for id in cache.containers if id not in listed]
-        late = {*self._book.pop_changed(self.cluster, source, listed), *_revived(cache, listed)}
-        late |= self._first_seen(cache, listed)
-        late |= {id for id, c in listed.items() if c.exit_code == KILLED_CODE and c.oom_killed is None}
-        doubted += [id for id, c in listed.items() if _is_node_up(c) and (id in late or cache.doubts(c))]
+        listed = self._listed(cache, answer)
+        self._note_listed(listed)
+        doubted = self._doubted(cache, listed, self._book.pop_changed(self.cluster, source, listed))
         looks = await asyncio.gather(*(self._inspect(source, cache.containers.get(id) or listed[id]) for id in doubted))
         self._caches[source] = cache
         _merge(cache, listed, dict(zip(doubted, looks, strict=True)))
+
+    def _listed(self, cache: _EngineCache, answer: Sequence[Container]) -> dict[str, Container]:
+        return {c.id: cache.with_cause(c) for c in answer if _counts(c) and self._concerns(c)}
+
+    def _note_listed(self, listed: Mapping[str, Container]) -> None:
+        self.hidden.listed({c.labels.get(container_spec.REQUEST_LABEL, "") for c in listed.values()}, listed)
+        self._down.listed({c.node for c in listed.values() if not _is_node_up(c)})
+
+    def _doubted(self, cache: _EngineCache, listed: Mapping[str, Container], changed: Collection[str]) -> list[str]:
+        """The containers to inspect before a listing is trusted. `changed` had events."""
+        vanished = [id for id in cache.containers if id not in listed]
+        late = {*changed, *_revived(cache, listed), *self._first_seen(cache, listed)}
+        late |= {id for id, c in listed.items() if c.exit_code == KILLED_CODE and c.oom_killed is None}
+        return vanished + [id for id, c in listed.items() if _is_node_up(c) and (id in late or cache.doubts(c))]
 
     def _concerns(self, container: Container) -> bool:
         """Whether the container is ours or unowned."""

@@ -1,15 +1,18 @@
 """The backend for workloads on plain Engines and classic Swarms, where skep manages each container."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from itertools import islice
 from math import inf
 from typing import TypeVar
 
 from skep.controller.adoption import Adoptions
 from skep.controller.backend import Resolved
-from skep.controller.container_inventory import CLASSIC_AGE_S, LISTING_S, ContainerInventory, UnlistedContainers
+from skep.controller.container_inventory import CLASSIC_AGE_S, ClusterEngines, ContainerInventory, UnlistedContainers
 from skep.controller.containers import ContainerActuator, ContainerWorkload
+from skep.controller.engine_choices import EngineChoices
+from skep.controller.engine_listings import LISTING_S
 from skep.controller.engines import StaticClusters
 from skep.controller.image_digests import (
     has_tag_moved,
@@ -27,7 +30,7 @@ from skep.model.engine import ClusterKind, ClusterSnapshot, Image
 from skep.model.errors import BugError, SkepError
 from skep.model.images import same_image
 from skep.model.spec import Key, WorkloadSpec
-from skep.model.state import Desired, Limits, Record
+from skep.model.state import FEW_ENGINES, Desired, Limits, Record
 from skep.planner import container_spec, service_spec
 from skep.planner.engine_stacks import with_restart
 from skep.planner.members import PROVEN_S, lasting_s
@@ -64,6 +67,7 @@ class ContainerBackend:
         self._book, self._adoptions, self._secrets, self._controller = book, adoptions, secrets, controller
         self._limits, self._call_limit, self._classic_age_s = limits, call_limit, classic_age_s
         self._listings: dict[Key, ContainerInventory] = {}
+        self._clusters = {name: ClusterEngines(book, name) for name in book.names()}
 
     async def resolve(
         self, document: SpecDocument, record: Record, sight: ClusterSnapshot, refusal: str = ""
@@ -84,7 +88,7 @@ class ContainerBackend:
         workload = replace(workload, settled=settled, entries=record.ledger.entries, completed=record.ledger.completed)
         # Hash the original image reference, so that replacements get the same fingerprint as existing containers.
         as_made = self._fingerprint(followed, record.settled_image) if followed else ""
-        refusal = refusal or container_spec.refusal(spec, sight.engines) or _nowhere(workload, sight)
+        refusal = refusal or self._choices(sight).refusal(spec) or _nowhere(workload, sight)
         listings = self._listings_of(document, record, sight)
         actuator = ContainerActuator(workload, self._book, listings, self._adoptions)
         desired = apply_pause(
@@ -92,15 +96,16 @@ class ContainerBackend:
         )
         if document.removed:
             return Resolved(desired, record, actuator, sight.name)
-        desired = replace(
-            desired, hold=refusal or unfixed, refused=container_spec.is_refused_for_good(spec, sight.engines)
-        )
+        desired = replace(desired, hold=refusal or unfixed, refused=self._choices(sight).is_refused_for_good(spec))
         return Resolved(desired, record, actuator, sight.name, refusal=refusal)
 
     async def forget(self, key: Key) -> None:
         """Drop the inventory and adoptions of a deleted workload."""
         self._listings.pop(key, None)
         await self._adoptions.forget(key)
+
+    def _choices(self, sight: ClusterSnapshot) -> EngineChoices:
+        return self._clusters[sight.name].choices(sight)
 
     def _listings_of(self, document: SpecDocument, record: Record, sight: ClusterSnapshot) -> ContainerInventory:
         """Return the workload's inventory. The dry run of a new workload gets a temporary one."""
@@ -110,7 +115,7 @@ class ContainerBackend:
         labels = {service_spec.CONTROLLER_LABEL: self._controller, service_spec.WORKLOAD_LABEL: document.key.name}
         age_s = self._classic_age_s if sight.kind is ClusterKind.CLASSIC else 0.0
         hidden = UnlistedContainers(age_s, self._book.now_s, unknown_before=bool(record.made_on))
-        made = ContainerInventory(self._book, sight.name, document.key.name, labels, hidden)
+        made = ContainerInventory(self._book, sight.name, document.key.name, labels, hidden, self._clusters[sight.name])
         if document.uid:
             self._listings[document.key] = made
         return made
@@ -126,7 +131,7 @@ class ContainerBackend:
             lives=frozenset(document.lives),
             adopt=document.adopt,
             rendered=container_spec.render(spec, image, self._controller),
-            sources=container_spec.places(spec, sight.engines, platforms),
+            sources=self._choices(sight).places(spec, platforms),
         )
 
     def _settled(
@@ -141,9 +146,10 @@ class ContainerBackend:
         spec = spec_of(told) if told is not None else None
         if not isinstance(spec, WorkloadSpec) or not same_image(record.settled_image_spec, spec.image):
             return None
-        places = {e.source for e in sight.engines if container_spec.fits(spec, e)}
+        choices = self._choices(sight)
+        fits = spec.constraints == workload.spec.constraints or set(choices.places(spec)).issuperset(workload.sources)
         crowded = (container_spec.per_engine_max(spec) or inf) < (container_spec.per_engine_max(workload.spec) or inf)
-        if crowded or not places.issuperset(workload.sources) or container_spec.refusal(spec, sight.engines):
+        if crowded or not fits or choices.refusal(spec):
             return None
         image = settled_image(record)
         if has_tag_moved(record) and same_image(image, spec.image):
@@ -157,14 +163,14 @@ class ContainerBackend:
         """Build the desired state. `settled` is the settled template's fingerprint, or "" if that is not used."""
         spec, per_engine = workload.spec, container_spec.per_engine_max(workload.spec)
         spec = service_spec.rolling_back(spec) if is_automatic(document) else spec
-        lost = {e.source for e in sight.engines if e.lost}
-        there = [s for s in workload.sources if s not in lost]
+        choices = self._choices(sight)
+        there = len(workload.sources) - sum(source in workload.sources for source in choices.lost)
         # A global workload wants at least one replica, since 0 of 0 would count as ready.
-        wanted = max(1, len(there)) if spec.mode == "global" else spec.count
+        wanted = max(1, there) if spec.mode == "global" else spec.count
         size = 0 if document.removed else wanted
-        surge, unavailable = container_spec.rollout_limits(size, len(there), per_engine, service_spec.updating_of(spec))
+        surge, unavailable = container_spec.rollout_limits(size, there, per_engine, service_spec.updating_of(spec))
         # Hash the refusal too, so that no existing container matches an unsupported spec.
-        refused = container_spec.refusal(spec, sight.engines)
+        refused = choices.refusal(spec)
         fingerprint = self._fingerprint(spec, str(workload.rendered["Image"]), refused)
         return Desired(
             key=document.key,
@@ -178,7 +184,7 @@ class ContainerBackend:
             removed=document.removed,
             limits=replace(
                 self._limits,
-                parallel=min(PARALLEL_MAX, QUEUED * self._call_limit * max(1, len(there))),
+                parallel=min(PARALLEL_MAX, QUEUED * self._call_limit * max(1, there)),
                 # Docker has counted a health check's retries already (W37).
                 unhealthy_after_s=0.0,
                 restarts_max=_exits_max(spec),
@@ -210,11 +216,21 @@ class ContainerBackend:
     ) -> tuple[Record, str]:
         """Pin the image once per revision. Returns the record, and an error if no engine responds (W40).
 
-        Resolving again asks the registry, since the engines still hold the previous pull.
+        Resolving again asks the registry, since the engines still hold the previous pull. In a large cluster, a few
+        engines are enough if they agree on a digest.
         """
         if not is_due(asked, record, spec.image):
             return record, ""
-        answering = [e.source for e in sight.engines if e.answers]
+        if len(sight.engines) > FEW_ENGINES:
+            few = list(islice((e.source for e in sight.engines if e.answers), FEW_ENGINES))
+            done, error = await self._pinned(asked, spec, record, sight, few)
+            if not error and "@" in done.image:
+                return done, ""
+        return await self._pinned(asked, spec, record, sight, [e.source for e in sight.engines if e.answers])
+
+    async def _pinned(
+        self, asked: SpecDocument, spec: WorkloadSpec, record: Record, sight: ClusterSnapshot, answering: Sequence[str]
+    ) -> tuple[Record, str]:
         held, error = await self._ask_all(sight, answering, lambda engine: local_image(engine, spec.image), LISTING_S)
         if not held:
             return record, error

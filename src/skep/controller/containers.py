@@ -117,7 +117,7 @@ class ContainerActuator:
         return self._book.losses(self._workload.cluster)
 
     async def observe(self, desired: Desired) -> Observed:
-        listing = await self._listings.take(self.sight())
+        listing = await self._listings.take(self.sight(), [entry.source for entry in self._workload.entries])
         adopted = await self._adopted(desired)
         marked = [(f, _marks_of(f.container, adopted)) for f in listing.found]
         unowned = [f for f, marks in marked if not marks.uid and container_spec.is_unowned(f.container)]
@@ -248,20 +248,21 @@ class ContainerActuator:
 
     def _gone(self, listing: Listing, adopted: Mapping[str, Adopted]) -> frozenset[str]:
         """Return the adopted containers that no longer exist. Empty unless every engine was listed."""
-        if listing.silent or listing.unlisted or listing.lost:
+        if not adopted or listing.silent or listing.unlisted or listing.lost:
             return frozenset()
         sources, there = {e.source for e in self.sight().engines}, {f.container.id for f in listing.found}
         return frozenset(a.id for a in adopted.values() if a.source in sources and a.id not in there)
 
     def _observed(self, listing: Listing, members: Iterable[Member], unsure: frozenset[str], beside: str) -> Observed:
         """Build the observation. `unsure` names the engines whose adoption candidates could not be checked."""
+        engines = self.sight().engines if listing.silent else ()
         return Observed(
             members=tuple(members),
             silent=listing.silent,
             unlisted=listing.unlisted | unsure,
             lost=listing.lost,
             partitioned=listing.partitioned,
-            why="; ".join(e.error for e in self.sight().engines if e.source in listing.silent and e.error),
+            why="; ".join(e.error for e in engines if e.source in listing.silent and e.error),
             beside=beside,
         )
 

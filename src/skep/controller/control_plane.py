@@ -93,6 +93,9 @@ if TYPE_CHECKING:
 FRESH_S = 1.0
 """A request for fresh status triggers a reconcile if the last observation is older than this."""
 
+TOGETHER_MIN = 20
+"""A request for the fresh status of this many objects lists whole engines, instead of each object."""
+
 
 @dataclass(frozen=True, slots=True)
 class Options:
@@ -221,7 +224,7 @@ class ControlPlane:
         await self._event_log.load()
         self._exec.end_interrupted()
         records = RecordRepository(self._world.store, self._world.clock, term, self._view_cache.changed)
-        documents = await self._catalog.list()
+        documents = await self._catalog.take_over()
         keys = [document.key for document in documents]
         await records.recall(set(keys))
         drain_marks = await self._drain_queue.marks()
@@ -276,10 +279,14 @@ class ControlPlane:
         self._create_reconcilers(group, records)
         reconcilers: dict[Kind, KeyReconciler] = {**self._reconcilers, Kind.STACK: LazyReconciler(self._stacks)}
         controllers = {
-            kind: WorkerPool(kind, one, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache)
+            kind: WorkerPool(
+                kind, one, self._catalog, world.clock, world.rng, options.resync_s, self._view_cache, records.made_in
+            )
             for kind, one in reconcilers.items()
         }
-        world.wakeups.attach(lambda key: controllers[key.kind].wake(key), self._keys_on)
+        world.wakeups.attach(
+            lambda key: controllers[key.kind].wake(key), self._keys_on, controllers[Kind.WORKLOAD].wake_together
+        )
         watch = EventWatch(
             world.wakeups, world.clusters, world.static, world.clock, options.controller, self._owner_probes.hear
         )
@@ -663,8 +670,11 @@ class ControlPlane:
         clock = self._world.clock
         services = [one.key for key in keys if key.kind is Kind.STACK for one in await self._workloads_of(key)]
         old = [key for key in (*keys, *services) if key.kind is not Kind.STACK and self._age_s(key) > FRESH_S]
-        for key in old:
-            self._world.wakeups.wake(key)
+        if len(old) >= TOGETHER_MIN:
+            self._world.wakeups.wake_together(old)
+        else:
+            for key in old:
+                self._world.wakeups.wake(key)
         asked_s = clock.monotonic_s()
         while old and clock.monotonic_s() - asked_s < FRESH_S:
             await clock.sleep(0.01)

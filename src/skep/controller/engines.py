@@ -11,10 +11,12 @@ from dataclasses import field, replace
 from math import inf
 from urllib.parse import urlsplit
 
+from skep.controller.container_locations import ContainerLocations
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import NotFoundError, SkepError
+from skep.model.state import FEW_ENGINES
 from skep.ports import Clock, Engine, Engines
 
 # --- Lost engines and partitions
@@ -99,6 +101,9 @@ PROBE_TIMEOUT_S = 10.0
 PATIENCE_S = 2.0
 """How long callers wait for a recently started probe. They do not wait if the previous probe failed."""
 
+BATCH_S = 1.0
+"""In a large cluster, probes start and changes are announced at most this often, since either visits every engine."""
+
 EVENTS_MAX = 1000
 """Container events remembered per engine. This exceeds the containers that skep runs on one."""
 
@@ -130,11 +135,33 @@ class _Endpoint:
 
 @dataclass(slots=True)
 class _Cluster:
+    """The probe state of a cluster.
+
+    silent: the engines that are in an outage.
+    sight: the current state, until an engine's state changes. `shown` is the last one that was announced.
+    probing, probed_s, announcing, wakes: the batches of a large cluster.
+    """
+
     name: str
     endpoints: dict[str, _Endpoint]
+    locations: ContainerLocations
+    silent: dict[str, _Endpoint] = field(default_factory=dict)
+    sight: ClusterSnapshot | None = None
+    probing: asyncio.Task[object] | None = None
+    probed_s: float = -inf
+    announcing: bool = False
+    wakes: bool = False
     partitioned: bool = False
     brake: Brake = field(default_factory=Brake)
     shown: ClusterSnapshot | None = field(default=None)
+
+    @property
+    def is_large(self) -> bool:
+        return len(self.endpoints) > FEW_ENGINES
+
+    def update(self, endpoint: _Endpoint, state: EngineState) -> None:
+        if state != endpoint.state:
+            endpoint.state, self.sight = state, None
 
 
 class StaticClusters:
@@ -147,7 +174,7 @@ class StaticClusters:
         self, static: Sequence[StaticCluster], engines: Engines, clock: Clock, changed: Callable[[str], None]
     ) -> None:
         self._engines, self._clock, self._changed = engines, clock, changed
-        self._clusters = {c.name: _Cluster(c.name, _endpoints(c)) for c in static}
+        self._clusters = {c.name: _Cluster(c.name, e, ContainerLocations(e)) for c in static for e in [_endpoints(c)]}
 
     def names(self) -> tuple[str, ...]:
         """Return the cluster names in the order of the settings."""
@@ -162,16 +189,41 @@ class StaticClusters:
         Concurrent callers share a probe. Results later than PATIENCE_S are reported through `changed`.
         """
         cluster = self._cluster(name)
-        awaited = [task for e in cluster.endpoints.values() if (task := self._probe(cluster, e)) is not None]
-        if awaited:
-            await asyncio.wait(awaited, timeout=PATIENCE_S)
+        if not cluster.is_large:
+            if awaited := self._probes(cluster):
+                await asyncio.wait(awaited, timeout=PATIENCE_S)
+            return self.known(name)
+        if self.now_s() >= cluster.probed_s + BATCH_S:
+            cluster.probed_s = self.now_s()
+            if awaited := self._probes(cluster):
+                cluster.probing = asyncio.create_task(asyncio.wait(awaited, timeout=PATIENCE_S), name=f"ask {name}")
+        if cluster.probing is not None:
+            await asyncio.shield(cluster.probing)
         return self.known(name)
 
+    def _probes(self, cluster: _Cluster) -> list[asyncio.Task[None]]:
+        return [task for e in cluster.endpoints.values() if (task := self._probe(cluster, e)) is not None]
+
     def known(self, name: str) -> ClusterSnapshot:
-        """Return the cluster's state without probing."""
+        """Return the cluster's state without probing. It stays the same object until the state changes."""
         cluster = self._cluster(name)
         self._judge(cluster)
         return _sight(cluster)
+
+    def is_large(self, name: str) -> bool:
+        return self._cluster(name).is_large
+
+    def answers(self, name: str, source: str) -> bool:
+        return self._endpoint(name, source).state.answers
+
+    def locations(self, name: str) -> ContainerLocations:
+        return self._cluster(name).locations
+
+    def announce(self, name: str) -> None:
+        """Call `changed` for a large cluster, even if its state is the same. Calls within BATCH_S are merged."""
+        cluster = self._cluster(name)
+        cluster.wakes = True
+        self._notify(cluster)
 
     def engine(self, name: str, source: str) -> Engine:
         return self._engines.engine(self._endpoint(name, source).state.endpoint)
@@ -181,7 +233,7 @@ class StaticClusters:
         cluster, endpoint = self._cluster(name), self._endpoint(name, source)
         if endpoint.silent_since_s is not None:
             return
-        self._mark_unreachable(endpoint, reason, self._clock.monotonic_s())
+        self._mark_unreachable(cluster, endpoint, reason, self._clock.monotonic_s())
         endpoint.due_s = endpoint.asked_s + PROBE_S
         self._notify(cluster)
 
@@ -203,12 +255,16 @@ class StaticClusters:
         """Whether a recent event reported the container as destroyed."""
         return container in self._endpoint(name, source).destroyed
 
-    def pop_changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
-        """Return and clear the containers in `among` that had events. The caller inspects each."""
+    def changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
+        """Return the containers in `among` that had events."""
         befallen = self._endpoint(name, source).befallen
-        taken = [container for container in befallen if container in among]
+        return [container for container in among if container in befallen]
+
+    def pop_changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
+        """Like `changed`, but clears the events. The caller inspects each container."""
+        taken = self.changed(name, source, among)
         for container in taken:
-            del befallen[container]
+            del self._endpoint(name, source).befallen[container]
         return taken
 
     def heard(self, name: str, source: str) -> None:
@@ -217,7 +273,7 @@ class StaticClusters:
         endpoint.heard_s = self._clock.monotonic_s()
         if endpoint.silent_since_s is None or not endpoint.state.heard:
             return
-        self._mark_reachable(endpoint)
+        self._mark_reachable(cluster, endpoint)
         endpoint.due_s = min(endpoint.due_s, self._clock.monotonic_s() + TRUST_S)
         self._notify(cluster)
 
@@ -227,13 +283,13 @@ class StaticClusters:
 
     def silences(self, name: str) -> dict[str, float]:
         """Return how many seconds each unreachable engine has been unreachable."""
-        now_s, endpoints = self.now_s(), self._cluster(name).endpoints
+        now_s, endpoints = self.now_s(), self._cluster(name).silent
         return {s: now_s - e.silent_since_s for s, e in endpoints.items() if e.silent_since_s is not None}
 
     def losses(self, name: str) -> dict[str, float]:
         """Return the monotonic time at which each unreachable engine counts as lost."""
         cluster = self._cluster(name)
-        since = {source: e.silent_since_s for source, e in cluster.endpoints.items()}
+        since = {source: e.silent_since_s for source, e in cluster.silent.items()}
         return {source: due_s(since_s, cluster.brake) for source, since_s in since.items() if since_s is not None}
 
     def _cluster(self, name: str) -> _Cluster:
@@ -260,63 +316,80 @@ class StaticClusters:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 info = await self._engines.engine(endpoint.state.endpoint).info()
         except TimeoutError:
-            self._failed(endpoint, f"{endpoint.state.endpoint}: no response within {PROBE_TIMEOUT_S:.0f} s")
+            self._failed(cluster, endpoint, f"{endpoint.state.endpoint}: no response within {PROBE_TIMEOUT_S:.0f} s")
         except SkepError as error:
-            self._failed(endpoint, str(error))
+            self._failed(cluster, endpoint, str(error))
         else:
-            endpoint.state = _described(endpoint.state, info)
+            cluster.update(endpoint, _described(endpoint.state, info))
             endpoint.due_s = self._clock.monotonic_s() + TRUST_S
-            self._mark_reachable(endpoint)
+            self._mark_reachable(cluster, endpoint)
         finally:
             endpoint.probe = None
         self._notify(cluster)
 
-    def _failed(self, endpoint: _Endpoint, error: str) -> None:
+    def _failed(self, cluster: _Cluster, endpoint: _Endpoint, error: str) -> None:
         """Record a failed probe. The outage counts from the start of the probe, not from its timeout."""
         if endpoint.silent_since_s is None:
-            self._mark_unreachable(endpoint, error, max(endpoint.asked_s, endpoint.heard_s))
+            self._mark_unreachable(cluster, endpoint, error, max(endpoint.asked_s, endpoint.heard_s))
         endpoint.failed_probes += 1
-        _set_error(endpoint, error)
+        _set_error(cluster, endpoint, error)
         endpoint.due_s = endpoint.asked_s + PROBE_S
 
-    def _mark_unreachable(self, endpoint: _Endpoint, error: str, since_s: float) -> None:
+    def _mark_unreachable(self, cluster: _Cluster, endpoint: _Endpoint, error: str, since_s: float) -> None:
         endpoint.silent_since_s = since_s
-        endpoint.state = replace(endpoint.state, answers=False)
-        _set_error(endpoint, error)
+        cluster.silent[endpoint.state.source] = endpoint
+        cluster.locations.due.add(endpoint.state.source)
+        cluster.update(endpoint, replace(endpoint.state, answers=False))
+        _set_error(cluster, endpoint, error)
 
-    def _mark_reachable(self, endpoint: _Endpoint) -> None:
+    def _mark_reachable(self, cluster: _Cluster, endpoint: _Endpoint) -> None:
         endpoint.silent_since_s, endpoint.failed_probes = None, 0
+        cluster.silent.pop(endpoint.state.source, None)
         endpoint.reasons.clear()
-        endpoint.state = replace(endpoint.state, answers=True, lost=False, error="")
+        cluster.update(endpoint, replace(endpoint.state, answers=True, lost=False, error=""))
 
     def _judge(self, cluster: _Cluster) -> None:
         """Update which engines are lost. This changes with time, even without a probe."""
         now_s, endpoints = self._clock.monotonic_s(), cluster.endpoints
         silences = [
             Silence(source, e.failed_probes, now_s - e.silent_since_s, e.state.lost)
-            for source, e in endpoints.items()
+            for source, e in cluster.silent.items()
             if e.silent_since_s is not None
         ]
         loss = judge(silences, len(endpoints), cluster.brake, now_s)
+        if loss.partitioned != cluster.partitioned:
+            cluster.sight = None
         cluster.partitioned, cluster.brake = loss.partitioned, loss.brake
         for source in loss.lost:
-            endpoints[source].state = replace(endpoints[source].state, lost=True)
+            if not endpoints[source].state.lost:
+                cluster.update(endpoints[source], replace(endpoints[source].state, lost=True))
 
     def _notify(self, cluster: _Cluster) -> None:
+        if not cluster.is_large:
+            self._announce(cluster)
+        elif not cluster.announcing:
+            cluster.announcing = True
+            asyncio.get_running_loop().call_later(BATCH_S, self._announce, cluster)
+
+    def _announce(self, cluster: _Cluster) -> None:
         """Call `changed` if the cluster's state has changed, ignoring error texts."""
+        wakes, cluster.announcing, cluster.wakes = cluster.wakes, False, False
         self._judge(cluster)
         seen = _sight(cluster)
-        shown = replace(seen, engines=tuple(replace(e, error="") for e in seen.engines))
-        if shown == cluster.shown:
+        shown = replace(seen, engines=tuple(replace(e, error="") if e.error else e for e in seen.engines))
+        if shown != cluster.shown:
+            same = set(cluster.shown.engines) if cluster.shown and cluster.is_large else set()
+            told = [_in_words(e) for e, plain in zip(seen.engines, shown.engines, strict=True) if plain not in same]
+            log.info("engines changed", cluster=cluster.name, kind=seen.kind, engines=told)
+        elif not wakes:
             return
         cluster.shown = shown
-        log.info("engines changed", cluster=cluster.name, kind=seen.kind, engines=[_in_words(e) for e in seen.engines])
         self._changed(cluster.name)
 
 
-def _set_error(endpoint: _Endpoint, error: str) -> None:
+def _set_error(cluster: _Cluster, endpoint: _Endpoint, error: str) -> None:
     """Set the engine's error, and log it if it is new. The first error of an outage may not show the cause."""
-    endpoint.state = replace(endpoint.state, error=error)
+    cluster.update(endpoint, replace(endpoint.state, error=error))
     if error not in endpoint.reasons and len(endpoint.reasons) < REASONS_MAX:
         endpoint.reasons.add(error)
         log.warning("an engine is unreachable", engine=endpoint.state.source, reason=error)
@@ -372,8 +445,10 @@ def kind_of(info: EngineInfo) -> ClusterKind:
 
 
 def _sight(cluster: _Cluster) -> ClusterSnapshot:
-    states = tuple(e.state for e in cluster.endpoints.values())
-    return ClusterSnapshot(cluster.name, _kind_of_all(states), states, cluster.partitioned)
+    if cluster.sight is None:
+        states = tuple(e.state for e in cluster.endpoints.values())
+        cluster.sight = ClusterSnapshot(cluster.name, _kind_of_all(states), states, cluster.partitioned)
+    return cluster.sight
 
 
 def _kind_of_all(states: Sequence[EngineState]) -> ClusterKind:

@@ -4,7 +4,7 @@ Events only reduce latency. The resync finds every change without them.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from skep.controller.clusters import ClusterRegistry
@@ -33,21 +33,35 @@ class Wakeups:
         self.listeners: list[Callable[[str], None]] = []
         self._wake: Callable[[Key], None] = _ignore_wake
         self._keys_on: Callable[[str], tuple[Key, ...]] = _no_keys
+        self._wake_together: Callable[[Sequence[Key]], None] | None = None
 
-    def attach(self, wake: Callable[[Key], None], keys_on: Callable[[str], tuple[Key, ...]]) -> None:
-        self._wake, self._keys_on = wake, keys_on
+    def attach(
+        self,
+        wake: Callable[[Key], None],
+        keys_on: Callable[[str], tuple[Key, ...]],
+        wake_together: Callable[[Sequence[Key]], None] | None = None,
+    ) -> None:
+        self._wake, self._keys_on, self._wake_together = wake, keys_on, wake_together
 
     def detach(self) -> None:
-        self._wake, self._keys_on = _ignore_wake, _no_keys
+        self.attach(_ignore_wake, _no_keys)
 
     def wake(self, key: Key) -> None:
         self._wake(key)
 
+    def wake_together(self, keys: Sequence[Key]) -> None:
+        """Wake the keys. Workloads share their reads (`rounds.py`)."""
+        shares = self._wake_together is not None
+        for key in keys:
+            if not (shares and key.kind is Kind.WORKLOAD):
+                self._wake(key)
+        if self._wake_together is not None:
+            self._wake_together([key for key in keys if key.kind is Kind.WORKLOAD])
+
     def wake_cluster(self, cluster: str) -> None:
         for listener in self.listeners:
             listener(cluster)
-        for key in self._keys_on(cluster):
-            self._wake(key)
+        self.wake_together(self._keys_on(cluster))
 
     def cluster_changed(self, cluster: str) -> None:
         """Wake the cluster's keys, and update the set of event streams."""
@@ -185,7 +199,8 @@ class EventWatch:
                 if event.action == "subscribed":
                     opened = True
                     self._engines.heard(stream.cluster, stream.source)
-                    self._wakeups.wake_cluster(stream.cluster)
+                    self._engines.locations(stream.cluster).due.add(stream.source)
+                    self._wake_engines(stream.cluster)
                 elif event.type == "network":
                     await self._heard(event, engine)
                 elif self._matters(event):
@@ -196,8 +211,15 @@ class EventWatch:
                 self._engines.doubt(stream.cluster, stream.source, str(error))
             else:
                 self._engines.suspect(stream.cluster, stream.source)
-            self._wakeups.wake_cluster(stream.cluster)
+            self._wake_engines(stream.cluster)
             raise
+
+    def _wake_engines(self, cluster: str) -> None:
+        """In a large cluster, many streams open or break at once."""
+        if self._engines.is_large(cluster):
+            self._engines.announce(cluster)
+        else:
+            self._wakeups.wake_cluster(cluster)
 
     async def _heard(self, event: EngineEvent, engine: Engine) -> None:
         """Answer an ownership probe. Errors are ignored, since the sender probes again."""
@@ -206,6 +228,8 @@ class EventWatch:
                 await self._hear(event.attributes.get("name", ""), engine)
 
     def _note(self, stream: Stream, event: EngineEvent) -> None:
+        if self._engines.is_large(stream.cluster):
+            self._engines.locations(stream.cluster).note(stream.source, event.attributes[STATE_LABEL])
         if event.action in LISTED_LATE:
             self._engines.mark_changed(stream.cluster, stream.source, event.id)
         elif event.action == "destroy":

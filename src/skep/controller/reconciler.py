@@ -20,6 +20,7 @@ from typing import Literal
 from weakref import WeakValueDictionary
 
 from skep.controller import ledger as ledgers
+from skep.controller import rounds
 from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
@@ -324,13 +325,18 @@ class Reconciler:
         """Resolve and observe. Then plan, unless the key is idle, fully deleted, or its rollout has just failed."""
         document, world = await self._catalog.for_reconcile(key)
         if document is None:
+            rounds.leave()
             return await self._clean_up_freed(key)
-        resolved = await self._backend.resolve(document, await self._records.read(key), world)
+        record = await self._records.read(key)
+        if record.ledger.entries or self._actions.running(key) or self._actions.outcomes(key):
+            rounds.leave()
+        resolved = await self._backend.resolve(document, record, world)
         desired, record = resolved.desired, resolved.record
         if resolved.before_acting:
             await resolved.before_acting()
         before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
         listed = await resolved.actuator.observe(desired)
+        rounds.leave()
         if resolved.discard_canary and (desired.hold or desired.removed):
             await resolved.discard_canary()
         if self._is_idle(resolved, before, listed):

@@ -7,7 +7,7 @@ are written with compare-and-set, records only under the leader's term.
 import asyncio
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import field, replace
 from itertools import islice
@@ -18,6 +18,7 @@ import msgspec
 
 from skep.controller import ledger
 from skep.controller.revisions import attribution, kept
+from skep.controller.workload_index import WorkloadIndex
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import (
@@ -84,6 +85,7 @@ class SpecCatalog:
         self._decoded: dict[str, tuple[int, SpecDocument]] = {}
         self._listings: dict[str, tuple[Sequence[Versioned], tuple[SpecDocument, ...]]] = {}
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
+        self._index, self._is_only_writer = WorkloadIndex(), False
 
     async def get(self, key: Key) -> SpecDocument | None:
         stored = await self._store.get(spec_path(key))
@@ -120,6 +122,18 @@ class SpecCatalog:
             known = self._listings[prefix] = (listed, tuple(map(self._document, listed)))
         return known[1]
 
+    async def take_over(self) -> tuple[SpecDocument, ...]:
+        """Return all specs. Only this catalog writes them from now on, so its index needs no further listing."""
+        documents = await self.list()
+        self._is_only_writer = True
+        return documents
+
+    async def workloads_with(self, terms: Iterable[str]) -> Sequence[SpecDocument]:
+        """Return the workloads that have any of the terms of `workload_index.py`, sorted by key."""
+        if not self._is_only_writer:
+            await self.list(Kind.WORKLOAD)
+        return [document for key in self._index.find(terms) if (document := await self.get(key))]
+
     async def for_reconcile(self, key: Key) -> tuple[SpecDocument | None, tuple[SpecDocument, ...]]:
         """Return the key's spec and the specs that it can depend on. Raises RefusedError if its own is unreadable.
 
@@ -132,12 +146,17 @@ class SpecCatalog:
         return document, world
 
     def _document(self, stored: Versioned) -> SpecDocument:
-        """Decoded once for each version."""
+        """Decoded and indexed once for each version."""
         known = self._decoded.get(stored.key)
         if known is None or known[0] != stored.version:
             key = Key.parse(stored.key.removeprefix("spec/"))
             known = self._decoded[stored.key] = (stored.version, decode_spec(key, stored.value))
+            self._index.put(known[1])
         return known[1]
+
+    def _drop(self, key: Key) -> None:
+        self._decoded.pop(spec_path(key), None)
+        self._index.remove(key)
 
     async def write(
         self,
@@ -177,7 +196,9 @@ class SpecCatalog:
             history = await self.extended_history(before, revision)
             document = replace(document, history=history, owner=owner or (current.owner if current else None))
             await self._drop_home(key)  # a crash may have left it
-            await self._store.put(spec_path(key), encode(document), version=stored.version if stored else 0, term=term)
+            value = encode(document)
+            version = await self._store.put(spec_path(key), value, version=stored.version if stored else 0, term=term)
+            self._document(Versioned(spec_path(key), value, version))
             if stored is None and before is not None:
                 await self._store.delete(freed_path(key))
             return document
@@ -208,7 +229,7 @@ class SpecCatalog:
             await self._store.delete(stored.key, version=stored.version)
         except ConflictError:
             return False
-        self._decoded.pop(stored.key, None)
+        self._drop(document.key)
         await self._drop_home(document.key)
         return True
 
@@ -280,9 +301,9 @@ class SpecCatalog:
             return True
         if self._document(stored).generation != generation:
             return False
-        self._decoded.pop(stored.key, None)
         await self._store.delete(freed_path(key))
         await self._store.delete(spec_path(key), version=stored.version)
+        self._drop(key)
         await self._drop_home(key)
         return True
 

@@ -4,8 +4,9 @@ import contextlib
 import random
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from typing import Any, TypeVar
 
-from skep.controller import service_canary, service_status, service_undo
+from skep.controller import rounds, service_canary, service_pages, service_status, service_undo
 from skep.controller.backend import Resolved
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.group_images import GroupImages
@@ -81,6 +82,27 @@ class Timers:
 
     def forget(self, key: Key) -> None:
         self._since.pop(key, None)
+
+
+T = TypeVar("T")
+
+
+class LastResults:
+    """Keeps each workload's last result of a pure computation. Rendering and comparing are most of a resync's work."""
+
+    def __init__(self) -> None:
+        self._known: dict[Key, dict[str, tuple[object, Any]]] = {}
+
+    def of(self, key: Key, name: str, inputs: object, compute: Callable[[], T]) -> T:
+        """Call `compute`, unless its `inputs` are the same as last time."""
+        known = self._known.setdefault(key, {})
+        if name not in known or known[name][0] != inputs:
+            known[name] = inputs, compute()
+        result: T = known[name][1]
+        return result
+
+    def forget(self, key: Key) -> None:
+        self._known.pop(key, None)
 
 
 # --- Registry logins
@@ -255,7 +277,7 @@ class ServiceBackend:
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
         self._prepare_stack_service = prepare_stack_service
-        self._timers = Timers()
+        self._timers, self._results = Timers(), LastResults()
         self._keep_log, self._group_images, self._memory_kills = keep_log, group_images, memory_kills
 
     async def resolve(
@@ -325,18 +347,28 @@ class ServiceBackend:
         record = await pin_on_swarm(asked, record, spec.image, manager, workload.image_alias)
         image = pinned(record, spec.image)
         formats = () if missing else FORMATS
+        # The dry run of a new workload leaves nothing behind.
+        results = self._results if document.uid else LastResults()
+        rendered = results.of(
+            spec.key,
+            "rendered",
+            (document.spec, spec, image, names, formats),
+            lambda: {f: service_spec.render(spec, image, self._controller, names, f) for f in formats},
+        )
         workload = replace(
             workload,
-            rendered={f: service_spec.render(spec, image, self._controller, names, f) for f in formats},
+            rendered=rendered,
             login=await self._login(image) if engine else "",
             drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
             platforms=record.platforms,
         )
         workload = replace(workload, last_complete=await self._last_complete(document, record, workload))
         refusal = "" if document.removed else swarm_refusal(spec) or await _version_refusal(workload)
-        desired = replace(desired, fingerprint=self._fingerprint(workload.rendered, refusal))
-        actuator = ServiceActuator(workload, self._clusters, self._clock, self._rng, self._timers, self._keep_log)
-        return Prepared(record, desired, actuator, missing, refusal)
+        made = results.of(spec.key, "fingerprint", (rendered, refusal), lambda: self._fingerprint(rendered, refusal))
+        actuator = ServiceActuator(
+            workload, self._clusters, self._clock, self._rng, self._timers, self._keep_log, results
+        )
+        return Prepared(record, replace(desired, fingerprint=made), actuator, missing, refusal)
 
     async def _last_complete(self, document: SpecDocument, record: Record, workload: Workload) -> Workload | None:
         """The last fully rolled-out revision, while a release with another template or Mode is unfinished."""
@@ -413,12 +445,13 @@ class ServiceBackend:
         if engine is None or not is_new:
             return ""
         expected = self._topology.machines(cluster, world)
-        ready = sum(node.state == "ready" for node in await engine.nodes())
+        ready = sum(node.state == "ready" for node in await rounds.shared(engine, engine.nodes)) if expected else 0
         return f"{ready} of {expected} nodes are ready" if ready < expected else ""
 
     async def forgotten(self, document: SpecDocument, world: Sequence[SpecDocument]) -> None:
         """Drop the timers of a deleted or freed workload."""
         self._timers.forget(document.key)
+        self._results.forget(document.key)
 
 
 class ServiceActuator:
@@ -432,9 +465,10 @@ class ServiceActuator:
         rng: random.Random,
         timers: Timers | None = None,
         keep_log: service_canary.KeepLog | None = None,
+        results: LastResults | None = None,
     ) -> None:
-        """`timers` is shared between reconciles."""
-        self._timers = timers or Timers()
+        """`timers` and `results` are shared between reconciles."""
+        self._timers, self._results = timers or Timers(), results or LastResults()
         self._keep_log = keep_log
         self.workload = self._workload = workload
         self._clusters = clusters
@@ -474,6 +508,7 @@ class ServiceActuator:
             return await self._observe(workload.engine, desired)
         except (UnavailableError, NotFoundError):
             self._clusters.doubt(workload.cluster)
+        rounds.leave()
         try:
             # This manager may be cut off from the leader, so try another one.
             engine = await self._clusters.manager(workload.cluster)
@@ -488,7 +523,7 @@ class ServiceActuator:
         found = await self._find(engine, workload)
         found, tasks = await self._with_tasks(engine, found) if found else (None, ())
         needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
-        nodes = await engine.nodes() if needs_nodes else ()
+        nodes = await rounds.shared(engine, engine.nodes) if needs_nodes else ()
         interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
         needs_undo = found is not None and not interrupted and await self._needs_undo(engine, found, tasks)
         self.tasks, self.template = tuple(tasks), found.template if found else ""
@@ -522,7 +557,7 @@ class ServiceActuator:
         """The service without the effects of drains in progress, and its tasks."""
         spec = returned(found.spec, await drained_nodes(engine, found))
         tasks = await self._explained(
-            engine, service_status.current_run(found, await engine.tasks({"service": [found.id]}))
+            engine, service_status.current_run(found, await service_pages.tasks_of(engine, found))
         )
         state = service_status.update_state(self._workload.spec, found, tasks)
         return replace(found, spec=spec, update_state=state), tasks
@@ -575,11 +610,16 @@ class ServiceActuator:
     async def _find(self, engine: Engine, workload: Workload) -> Service | None:
         """The service that the workload owns, inherits or may adopt. The same request refreshes `_canary`."""
         names = [workload.spec.name, service_spec.canary_name(workload.spec.name)]
-        named, canary = map({s.name: s for s in await engine.services({"name": names})}.get, names)
+        named, canary = map((await service_pages.services_of(engine, workload.spec.name, canary=True)).get, names)
         self._canary = canary if canary and workload.owner.is_of_this_name(canary) else None
         if named is None or workload.adopt or workload.owner.owns(named):
             return named
         return named if await workload.owner.inherits(named, engine) else None
+
+    def _changed(self, found: Service, fingerprint: str) -> tuple[str, ...]:
+        workload = self._workload
+        inputs = (found.spec, found.labels, fingerprint, workload.spec, workload.rendered, workload.drops_grace)
+        return self._results.of(workload.spec.key, "changed", inputs, lambda: workload.changed(found, fingerprint))
 
     def _member(
         self,
@@ -598,7 +638,7 @@ class ServiceActuator:
         busy = found.update_state in ("updating", "rollback_started")
         healthy = counted.is_through and not undone and not busy
         doubled_s = self._elapsed_s("doubled", counted.doubled and not busy and (found.version,))
-        changed = workload.changed(found, desired.fingerprint) if workload.rendered else ()
+        changed = self._changed(found, desired.fingerprint) if workload.rendered else ()
         if workload.rendered and service_spec.modes_differ(found.spec, workload.rendered[FORMAT]):
             changed = ("Mode", *changed)
         return Member(
@@ -852,7 +892,7 @@ def is_reached(actuator: Actuator) -> bool:
 
 async def service_named(engine: Engine, name: str) -> Service | None:
     """The service with this name, regardless of its owner."""
-    return next((s for s in await engine.services({"name": [name]}) if s.name == name), None)
+    return (await service_pages.services_of(engine, name)).get(name)
 
 
 async def _with_live_image(
@@ -886,7 +926,7 @@ async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
         named = await service_named(engine, name)
         tasks = await engine.tasks({"name": [f"{name}."]})
         left = [t for t in tasks if named is None or t.service_id != named.id]
-        if not service_status.running_on(left, await engine.nodes()):
+        if not left or not service_status.running_on(left, await engine.nodes()):
             return
         await clock.sleep(STOPPING_POLL_S)
 
@@ -895,7 +935,9 @@ async def drained_nodes(engine: Engine, service: Service) -> frozenset[str]:
     """The nodes that the service avoids for a drain in progress. Constraints left by other drains are drift."""
     nodes = nodes_left(service.spec)
     return (
-        frozenset(n.id for n in await engine.nodes() if n.id in nodes and n.availability != "active")
+        frozenset(
+            n.id for n in await rounds.shared(engine, engine.nodes) if n.id in nodes and n.availability != "active"
+        )
         if nodes
         else nodes
     )
@@ -910,13 +952,15 @@ async def _version_refusal(workload: Workload) -> str:
     """The fields for which the Swarm is too old. The manager is asked only if the spec has a newer field."""
     if workload.engine is None or not newer_fields(workload.spec, swarm=True):
         return ""
-    info = await workload.engine.info()
+    info = await rounds.shared(workload.engine, workload.engine.info)
     return version_refusal(workload.spec, f"cluster {workload.cluster}", info.api_version, swarm=True)
 
 
 async def _names_of(spec: WorkloadSpec, engine: Engine | None) -> tuple[Names, str]:
     secrets, configs = [ref.source for ref in spec.secrets], service_spec.config_names(spec)
-    return await look_up_names(engine, secrets, configs, spec.networks)
+    names, missing = await look_up_names(engine, secrets, configs, spec.networks)
+    used = ((names.secrets, secrets), (names.configs, configs), (names.networks, spec.networks))
+    return Names(*({name: ids[name] for name in wanted if name in ids} for ids, wanted in used)), missing
 
 
 async def look_up_names(
@@ -925,8 +969,11 @@ async def look_up_names(
     """The IDs of secrets, configs and networks, and a message that lists the missing ones."""
     if engine is None:
         return NO_NAMES, ("the cluster is unreachable" if secrets or configs or networks else "")
-    secret_ids, config_ids = await _ids(secrets, engine.secret_ids), await _ids(configs, engine.config_ids)
-    named = await _ids(networks, engine.network_ids)
+    secret_ids, config_ids = (
+        await _ids(secrets, engine, engine.secret_ids),
+        await _ids(configs, engine, engine.config_ids),
+    )
+    named = await _ids(networks, engine, engine.network_ids)
     network_ids = {**{id: id for id in named.values()}, **named}
     wanted = (("secret", secrets, secret_ids), ("config", configs, config_ids), ("network", networks, network_ids))
     missing = [f"{kind} {name}" for kind, names, ids in wanted for name in names if name not in ids]
@@ -934,8 +981,10 @@ async def look_up_names(
     return Names(secret_ids, config_ids, network_ids), text
 
 
-async def _ids(wanted: Sequence[str], ask: Callable[[], Awaitable[Mapping[str, str]]]) -> Mapping[str, str]:
-    return await ask() if wanted else {}
+async def _ids(
+    wanted: Sequence[str], engine: Engine, ask: Callable[[], Awaitable[Mapping[str, str]]]
+) -> Mapping[str, str]:
+    return await rounds.shared(engine, ask) if wanted else {}
 
 
 def _as_undone(member: Member, why: str, fingerprint: str) -> Member:

@@ -9,10 +9,11 @@ import asyncio
 import math
 import random
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
+from skep.controller import rounds
 from skep.controller.reconciler import ReconcileResult
 from skep.controller.repository import SpecCatalog
 from skep.controller.views import ViewCache
@@ -86,8 +87,11 @@ class Turnstile:
 
 @dataclass(slots=True)
 class _Worker:
+    """`round`: the round of the next reconcile. `is_alone`: a reconcile outside a round is due or running."""
+
     woken: asyncio.Event
-    task: asyncio.Task[None]
+    round: rounds.Round | None = None
+    is_alone: bool = False
 
 
 class KeyReconciler(Protocol):
@@ -118,7 +122,10 @@ class WorkerPool:
         rng: random.Random,
         resync_s: float,
         view_cache: ViewCache,
+        cluster_of: Callable[[Key], str] = lambda key: "",
     ) -> None:
+        """`cluster_of` returns the cluster that holds a key's members."""
+        self._cluster_of = cluster_of
         self._kind, self._reconciler, self._catalog = kind, reconciler, catalog
         self._clock, self._rng, self._resync_s = clock, rng, resync_s
         self._retries, self._turnstile, self._view_cache = RetryLimiter(clock), Turnstile(), view_cache
@@ -127,13 +134,24 @@ class WorkerPool:
 
     def wake(self, key: Key) -> None:
         """Schedule a reconcile. Ignored outside `run`, which starts by waking every key."""
+        self._wake(key, None)
+
+    def wake_together(self, keys: Sequence[Key]) -> None:
+        """Like `wake`, but workloads share their reads."""
+        round = rounds.Round(keys, self._cluster_of) if self._kind is Kind.WORKLOAD else None
+        for key in keys:
+            self._wake(key, round)
+
+    def _wake(self, key: Key, round: rounds.Round | None) -> None:
         if self._group is None or key.kind is not self._kind:
             return
         worker = self._workers.get(key)
         if worker is None:
-            woken = asyncio.Event()
-            task = self._group.create_task(self._work(key, woken), name=f"worker {key}")
-            worker = self._workers[key] = _Worker(woken, task)
+            worker = self._workers[key] = _Worker(asyncio.Event())
+            self._group.create_task(self._work(key, worker), name=f"worker {key}")
+        # The round's reads may be older than those of a reconcile that runs alone.
+        worker.round = None if worker.is_alone else round
+        worker.is_alone = worker.round is None
         worker.woken.set()
 
     def wake_all(self) -> None:
@@ -146,8 +164,7 @@ class WorkerPool:
             async with asyncio.TaskGroup() as group:
                 self._group = group
                 while True:
-                    for document in await self._catalog.list(self._kind):
-                        self.wake(document.key)
+                    self.wake_together([document.key for document in await self._catalog.list(self._kind)])
                     await self._clock.sleep(self._resync_s * self._jitter())
         finally:
             self._group = None
@@ -158,14 +175,18 @@ class WorkerPool:
             return 1.0
         return 1 - RESYNC_JITTER + 2 * RESYNC_JITTER * self._rng.random()
 
-    async def _work(self, key: Key, woken: asyncio.Event) -> None:
+    async def _work(self, key: Key, worker: _Worker) -> None:
         """Reconcile one key whenever it is woken or due, until its object is gone."""
-        errors = 0
+        errors, woken = 0, worker.woken
         while True:
             await self._turnstile.enter()
             woken.clear()
             began_s = self._clock.monotonic_s()
+            rounds.join(worker.round)
+            worker.round, worker.is_alone = None, worker.round is None
             turn, errors = await self._reconcile(key, errors)
+            rounds.leave()
+            worker.is_alone = woken.is_set() and worker.round is None
             self._update_view(key, turn)
             if turn.over and not woken.is_set():
                 del self._workers[key]

@@ -5,6 +5,7 @@ Records are stored under their field names, so renaming a field breaks existing 
 
 import math
 from enum import StrEnum
+from functools import cached_property
 from typing import Literal
 
 from skep.model.dataclass import dataclass
@@ -183,6 +184,21 @@ class Limits:
     failure_action: Literal["", "pause", "rollback"] = ""
     failure_ratio_max: float = 0.0
     restart_delay_s: float = 0.0
+
+
+FEW_ENGINES = 16
+"""Up to this size, every reconcile visits all engines of a cluster. In a larger one, it visits only those it needs."""
+
+
+class Sources(tuple[str, ...]):
+    """A tuple of sources in which `in` takes constant time."""
+
+    @cached_property
+    def _set(self) -> frozenset[str]:
+        return frozenset(self)
+
+    def __contains__(self, source: object) -> bool:
+        return source in self._set
 
 
 @dataclass(frozen=True, slots=True)

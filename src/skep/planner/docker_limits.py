@@ -185,7 +185,7 @@ def version_refusal(spec: WorkloadSpec, engine: str, api_version: str, *, swarm:
 
 def endpoint_refusal(kind: ClusterKind, cluster: str, engines: Sequence[EngineState]) -> str:
     """The reason why a cluster's endpoints cannot run workloads, with advice; empty if they can."""
-    told = [e for e in engines if e.kind is not ClusterKind.UNKNOWN]
+    told = (e for e in engines if e.kind is not ClusterKind.UNKNOWN)
     if kind is ClusterKind.WORKER:
         return f"cluster {cluster} lists only workers of a Swarm ({_sources(told)}): list the managers instead"
     if kind is ClusterKind.MIXED:

@@ -6,10 +6,11 @@ outcome is unknown (W26). Failed pulls have their own back-off (W32).
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from zlib import crc32
 
 from skep.model.plan import ActionKind
-from skep.model.state import Desired, Entry, Failure, Ledger, Member, Observed, Phase, Setbacks
+from skep.model.state import FEW_ENGINES, Desired, Entry, Failure, Ledger, Member, Observed, Phase, Setbacks
 from skep.planner.members import ENDED, Census, is_current, is_exit_count, is_settled
 
 TIMES_MAX = 5
@@ -49,12 +50,29 @@ def record_setbacks(
 # --- Choosing an engine
 
 
+def _candidates(census: Census) -> Sequence[str]:
+    """The sources to choose from, in the order that breaks ties.
+
+    With many sources, the name decides where that order starts, so that workloads do not all fill the first engines.
+    It ends once it holds an empty source without faults for every replica, since no later one could be chosen.
+    """
+    desired, observed, ledger = census.desired, census.observed, census.ledger
+    sources = desired.sources
+    if len(sources) <= FEW_ENGINES:
+        return sources
+    taken = (observed.members, observed.silent, observed.lost, ledger.entries, ledger.failures, ledger.setbacks)
+    count = min(len(sources), desired.size + desired.max_surge + sum(map(len, taken)) + 1)
+    first = crc32(desired.key.name.encode())
+    near = [sources[(first + n) % len(sources)] for n in range(count)]
+    return [*near, *sorted(s for s in (observed.silent | census.mute).difference(near) if s in sources)]
+
+
 class Places:
     """The load on each source during planning. Drafted actions count like actions in flight."""
 
     def __init__(self, census: Census, now_s: float) -> None:
         self._desired, self._now_s = census.desired, now_s
-        self._order = {source: place for place, source in enumerate(census.desired.sources)}
+        self._order = {source: place for place, source in enumerate(_candidates(census))}
         self._load = Counter([*(m.source for m in census.staying), *(e.source for e in census.creating)])
         """Members on each source once all actions have finished."""
         self._held = self._load + Counter(m.source for m in census.leaving)

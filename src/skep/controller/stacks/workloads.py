@@ -1,10 +1,11 @@
 """The workloads of a stack: those that it should have, and those that it has."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from functools import lru_cache
 
 from skep.controller.repository import SpecCatalog
 from skep.controller.stacks.history import adopts, stack_of
+from skep.controller.workload_index import stack_term
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.views import KeyView
 from skep.planner.stack_deploy import ServiceFacts
@@ -32,23 +33,15 @@ def workload_key(stack: str, service: str) -> Key:
 
 
 class OwnedWorkloads:
-    """An index of the stored workloads by stack. It is rebuilt when the catalog changes."""
+    """Finds the stored workloads of a stack."""
 
     def __init__(self, catalog: SpecCatalog) -> None:
         self._catalog = catalog
-        self._listed: Sequence[SpecDocument] = ()
-        self._by_stack: dict[str, dict[str, SpecDocument]] = {}
 
     async def of(self, stack: str) -> Mapping[str, SpecDocument]:
         """The stack's workloads, by service."""
-        listed = await self._catalog.list(Kind.WORKLOAD)
-        if listed is not self._listed:
-            self._listed, self._by_stack = listed, {}
-            for one in listed:
-                if one.owner:
-                    service = one.key.name.removeprefix(f"{one.owner.stack}_")
-                    self._by_stack.setdefault(one.owner.stack, {})[service] = one
-        return self._by_stack.get(stack, {})
+        owned = await self._catalog.workloads_with([stack_term(stack)])
+        return {one.key.name.removeprefix(f"{stack}_"): one for one in owned if one.owner and one.owner.stack == stack}
 
     async def facts(
         self, stack: SpecDocument, cluster: str, owned: Mapping[str, SpecDocument], views: Mapping[str, KeyView]

@@ -1,0 +1,52 @@
+"""Finds workloads by name, published port or stack, so that a change need not read all of them."""
+
+from collections.abc import Iterable
+
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.store.documents import SpecDocument, spec_of
+
+
+def name_term(name: str) -> str:
+    """Matches the names that a Swarm considers equal."""
+    return f"name {name.casefold()}"
+
+
+def port_terms(spec: WorkloadSpec) -> list[str]:
+    """Match the workloads that publish one of the spec's ports."""
+    return [f"port {port.published}/{port.protocol}" for port in spec.ports if port.published]
+
+
+def stack_term(stack: str) -> str:
+    """Matches the workloads that a stack owns."""
+    return f"stack {stack}"
+
+
+class WorkloadIndex:
+    """The keys for each term, as of the last document that was put for each key."""
+
+    def __init__(self) -> None:
+        self._keys: dict[str, set[Key]] = {}
+        self._terms: dict[Key, tuple[str, ...]] = {}
+
+    def find(self, terms: Iterable[str]) -> list[Key]:
+        return sorted({key for term in terms for key in self._keys.get(term, ())}, key=str)
+
+    def put(self, document: SpecDocument) -> None:
+        """Other kinds than workloads are ignored."""
+        key = document.key
+        if key.kind is not Kind.WORKLOAD:
+            return
+        spec = spec_of(document.spec)
+        ports = port_terms(spec) if isinstance(spec, WorkloadSpec) else []
+        self.remove(key)
+        self._terms[key] = tuple(
+            {name_term(key.name), *ports, *([stack_term(document.owner.stack)] if document.owner else [])}
+        )
+        for term in self._terms[key]:
+            self._keys.setdefault(term, set()).add(key)
+
+    def remove(self, key: Key) -> None:
+        for term in self._terms.pop(key, ()):
+            self._keys[term].remove(key)
+            if not self._keys[term]:
+                del self._keys[term]
