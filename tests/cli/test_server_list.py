@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from skep.api import gateway
-from skep.cli import event_polls, server_list, wait
+from skep.cli import event_polls, server_list, wait, workload_logs
 from skep.cli.client import UNKNOWN_OUTCOME, find_client
 from skep.cli.event_stream import EventStream
 from skep.cli.output import ConnectionLost
@@ -65,7 +65,7 @@ def scripted(path: Path, *responses: bytes) -> Iterator[list[str]]:
                 while (request := connection.recv(1 << 16)).startswith(b"GET /healthz"):
                     connection.sendall(response(b"ok\n"))
                 if request:
-                    requests.append(request.decode().partition(" HTTP/")[0])
+                    requests.append(request.decode())
                     answer = responses[min(len(requests), len(responses)) - 1]
                     connection.sendall(answer.removesuffix(FREEZE))
                     if answer.endswith(FREEZE):
@@ -224,8 +224,22 @@ def test_stale_data_is_printed_with_one_warning(tmp_path: Path, capsys: pytest.C
         result = skep((tmp_path / "a", tmp_path / "b"), "cluster", "ls", "-o", "json")
         client = find_client({"server": f"{tmp_path}/a"})
         assert (client.get("/v1/groups"), client.get("/v1/stacks")) == ([], [])
-    assert result == Result(0, "[]\n", "skep: warning: no server leads, and this data is 1m old. See `skep leader`\n")
+    assert (result.code, result.out) == (0, "[]\n")
+    assert result.err.startswith("skep: warning: no server leads, and this data is 1m old. ")
     assert capsys.readouterr().err.count("15m old") == 1
+
+
+def test_logs_wait_for_a_leader_and_resume_on_the_next_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def stream(text: str, end: bytes = b"") -> bytes:
+        line = {"replica": "web.1", "node": "n", "stream": "stdout", "text": text}
+        return response(f"id: {text}\nevent: lines\ndata: {json.dumps([line])}\n\n".encode() + end)
+
+    monkeypatch.setattr(workload_logs, "RECONNECT_S", 0)
+    first, second = (UNAVAILABLE, stream("one"), UNAVAILABLE), (UNAVAILABLE, stream("two", b"event: end\ndata: {}\n\n"))
+    with scripted(tmp_path / "a", *first), scripted(tmp_path / "b", *second) as requests:
+        result = skep((tmp_path / "a", tmp_path / "b"), "workload", "logs", "web", "--no-prefix")
+    assert (result.code, result.out, "Last-Event-ID: one\r\n" in requests[-1]) == (0, "one\ntwo\n", True)
+    assert "skep: the leader is changing; reconnecting\n" in result.err
 
 
 def test_a_wait_outlasts_a_change_of_leader_and_distrusts_stale_data(tmp_path: Path) -> None:

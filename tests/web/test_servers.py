@@ -75,7 +75,7 @@ def test_the_page_explains_a_lost_store_and_leaves_a_dead_server(
     with page_with_certificate(browser, tmp_path / "home", certs / "ca.pem", pkcs12, password) as page:
         visit(page, servers.origins[1])
         expect(page.locator("#banner")).to_contain_text("No server leads. This data is 2 h old.")
-        expect(page.locator("#banner")).to_contain_text("No member responds")
+        expect(page.locator("#banner")).to_contain_text("Store: no member responds")
         expect(page.locator("#apply")).to_be_hidden()
         assert_usable_in_all_looks(page)
 

@@ -116,7 +116,7 @@ class Client:
     def _warn(self, age_s: float) -> None:
         if not self._has_warned:
             self._has_warned = True
-            Failure(f"warning: {stale_text(age_s)}. See `skep leader`").show()
+            Failure(f"warning: {stale_text(age_s)}. Running replicas may be missing. See `skep leader`").show()
 
     def failure(self, error: Exception, timeout_s: float) -> Failure:
         """The message for an error of the connection, or for a response that is not HTTP."""

@@ -7,7 +7,7 @@ import time
 from itertools import groupby
 
 from skep.blocking_http import write_json
-from skep.cli.client import is_outage
+from skep.cli.client import OUTAGE_S_MAX, is_outage
 from skep.cli.event_stream import EventStream
 from skep.cli.output import INDENT, Failure, NoServer, Refusal, cut, is_colourful, moment, plain, printing
 from skep.cli.resources import path_of
@@ -115,7 +115,7 @@ def _close_with_stdout(stream: EventStream) -> None:
 
 def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
     """Yield the events up to `end`. Once a server has been reached, reconnect whenever the stream breaks."""
-    started, failures = False, 0
+    started, failures, start_by_s = False, 0, time.monotonic() + OUTAGE_S_MAX
     while True:
         cursor = stream.last_id
         try:
@@ -133,13 +133,13 @@ def _resuming(stream: EventStream, follow: bool) -> Iterator[tuple[str, Any]]:
             raise Failure("the server stopped before the end of the output")
         except Failure as error:
             is_permanent = isinstance(error, Refusal) and error.status < 500
-            may_start = is_outage(error) and not isinstance(error, NoServer)
-            is_spent = failures >= RECONNECTS_MAX and not (follow and started)
+            may_start = is_outage(error) and not isinstance(error, NoServer) and time.monotonic() < start_by_s
+            is_spent = failures >= RECONNECTS_MAX and not follow
             if not (started or may_start) or stream.closed or is_permanent or is_spent:
                 raise
             failures += 1
             if failures == 2:  # the first attempt is silent: the server disconnects a reader that pauses, like `less`
-                _notify("lost the connection to the server; reconnecting")
+                _notify(f"{error if isinstance(error, Refusal) else 'lost the connection to the server'}; reconnecting")
             time.sleep(RECONNECT_S)
 
 

@@ -4,7 +4,6 @@
 
 import { sleep, whileVisible } from "./api.js";
 import { announce, byId, h, icon, patch } from "./dom.js";
-import { capitalized } from "./format.js";
 import { load } from "./storage.js";
 import { store } from "./store.js";
 import { now, since } from "./time.js";
@@ -27,7 +26,7 @@ export function startServers(signal) {
 async function watch(signal) {
   let [troubled, mayMove] = [0, true];
   while (!signal.aborted) {
-    const askedAt = now();
+    const [askedAt, pause] = [now(), sleep(POLL_MS)];
     const view = await leaderOf(location.origin);
     if (signal.aborted) return;
     const isWell = view ? store.online : store.online && store.currentAtSeconds > askedAt;
@@ -37,19 +36,19 @@ async function watch(signal) {
     if (troubled >= PATIENCE && !view) store.setOnline(false);
     drawBanner(troubled >= PATIENCE || (!isWell && view?.leader === ""), view);
     if (troubled >= PATIENCE && mayMove && !view?.leader) mayMove = !(await move());
-    await sleep(POLL_MS);
+    await pause;
   }
 }
 
 /** Null if the server does not respond. @param {string} origin @returns {Promise<LeaderView | null>} */
-async function leaderOf(origin) {
+async function leaderOf(origin, timeoutMs = TIMEOUT_MS) {
   const key = origin === location.origin && load("key");
   try {
     const response = await fetch(`${origin}/v1/leader`, {
       cache: "no-store",
       credentials: "include",
       headers: key ? { Authorization: `Bearer ${encodeURIComponent(key)}` } : {},
-      signal: AbortSignal.timeout(TIMEOUT_MS),
+      signal: AbortSignal.timeout(timeoutMs),
     });
     return response.ok ? await response.json() : null;
   } catch {
@@ -71,7 +70,7 @@ async function move() {
   const answers = await Promise.all(asked);
   const best = answers.find(({ view }) => view?.leader) ?? answers.find(({ view }) => view);
   if (!best) return false;
-  const own = await leaderOf(location.origin);
+  const own = await leaderOf(location.origin, POLL_MS);
   const isBack = store.online || (own && (own.leader || !best.view?.leader));
   // An open dialog may show the outcome of a change.
   if (isBack || document.querySelector("dialog[open]")) return false;
@@ -103,9 +102,5 @@ function drawBanner(isShown, view) {
     view?.leader === "" && " Containers keep running, but nothing is repaired or changed.",
     links.length > 0 && [" Other servers:", links],
   );
-  patch(
-    banner,
-    icon("needs-you"),
-    h("div", null, text, view?.storeError && h("p", null, capitalized(view.storeError))),
-  );
+  patch(banner, icon("needs-you"), h("div", null, text, view?.storeError && h("p", null, `Store: ${view.storeError}`)));
 }
