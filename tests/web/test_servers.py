@@ -14,6 +14,8 @@ from playwright.sync_api import Browser, expect
 
 from skep.api.tls import Certificates, ServerFiles, TlsServer
 from skep.controller.overview.feed import LISTS
+from skep.model.errors import InvalidError
+from skep.settings import load
 from skep.specs.endpoints import https_origins
 from tests.api.shared_servers import Server, seen, serving
 from tests.cli.shell import run_skep
@@ -110,19 +112,10 @@ def test_only_listed_pages_may_ask_and_only_who_leads(servers: Servers) -> None:
     assert {ask(route, sibling) for route in others} == {(403, None)}
 
 
-def test_the_setting_takes_only_plain_https_origins() -> None:
-    assert https_origins("https://A.example:443/, https://10.0.0.2:2476") == (
-        "https://a.example",
-        "https://10.0.0.2:2476",
-    )
-    for url in (
-        "http://a:1",
-        "a:1",
-        "https://*",
-        "https://a:1/x",
-        "https://a; img-src *",
-        "https://[::1]:1",
-        "https://a:0",
-    ):
-        with pytest.raises(ValueError, match="https://HOST:PORT"):
-            https_origins(url)
+def test_the_setting_takes_only_plain_https_origins(tmp_path: Path) -> None:
+    assert https_origins("https://A.test:443/, https://10.0.0.2:2476") == ("https://a.test", "https://10.0.0.2:2476")
+    for url in ("http://a:1", "https://*", "https://a:1/x", "https://a; img-src *", "https://[::1]:1", "https://a:0"):
+        with pytest.raises(InvalidError, match="--web-servers: must be a list of https://HOST:PORT"):
+            load({"state_dir": str(tmp_path), "web_servers": url}, {})
+    with pytest.raises(InvalidError, match=r"^--web-servers: requires tls_listen$"):
+        load({"state_dir": str(tmp_path), "web_servers": "https://a:1"}, {})

@@ -315,8 +315,10 @@ def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) ->
         except ValueError:
             message = "must be `off` or a loopback address, such as 127.0.0.1:7537; for other hosts, use tls_listen"
             yield fault_at(given, "web_listen", message)
-    if values["web_servers"] and (message := address_fault(str(values["web_servers"]), https_origins)):
-        yield fault_at(given, "web_servers", message)
+    try:
+        https_origins(str(values["web_servers"]))
+    except ValueError as error:
+        yield fault_at(given, "web_servers", str(error))
     missing = [name for name in TLS_FILES if not values[name]]
     if values["tls_listen"] and missing:
         yield fault_at(given, "tls_listen", f"needs {', '.join(missing)}: create the files with `skep certs`")
@@ -325,7 +327,7 @@ def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) ->
             yield fault_at(given, name, "requires tls_listen")
 
 
-def address_fault(address: str, address_of: Callable[[str], object]) -> str:
+def address_fault(address: str, address_of: Callable[[str], tuple[str, int]]) -> str:
     """The error for an invalid listen address, or an empty string."""
     try:
         port = address_of(address)[1]
