@@ -27,7 +27,7 @@ def _offered(shell: Shell, *words: str) -> list[str]:
 @pytest.mark.parametrize(
     ("words", "wanted"),
     [
-        (("st",), ["status", "stack"]),
+        (("st",), ["status", "stack", "store"]),
         (("stack", "rm", ""), ["shop"]),
         (("stack", "logs", "shop", ""), ["db", "web"]),
         (("wait", "s"), ["stack/shop"]),

@@ -76,7 +76,7 @@ def test_recent_events_start_with_the_newest_and_name_a_search(tmp_path: Path) -
 def test_errors_of_logs_and_shell_stay_until_a_key_is_pressed(top: Terminal) -> None:
     for keys, command, error in (
         ("l", "skep workload logs checkout", "skep: permission denied"),
-        ("sj" + ENTER, "skep exec checkout.2", "skep: the server at"),
+        ("sj" + ENTER, "skep exec checkout.2", "skep: permission denied"),
     ):
         top.type(keys)
         top.expect("Press any key")
