@@ -117,7 +117,8 @@ async def test_another_leader_holds_the_groups_and_says_where_they_live(site: Si
         said = elsewhere("workers" if view.name == "workers" else "managers")
         assert any(said in condition.message for condition in view.conditions), in_short(view)
         assert not view.converged
-    assert (await site.core.view(WORKERS)).members == ()
+    held = await site.core.view(WORKERS)
+    assert (held.members, held.conditions[0].message) == ((), "the machines on another server cannot be counted")
     for plan in await site.core.plan(files(of_plugin(workers(0)), workload(count=1))):
         assert not plan.actions
         assert [note for note in plan.notes if "lives on server a" in note]

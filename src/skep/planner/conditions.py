@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import replace
 
+from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.plan import REMOVALS, ActionKind, NoteKind, Plan
 from skep.model.state import (
     EVERYTHING,
@@ -18,7 +19,15 @@ from skep.model.state import (
 )
 from skep.planner import members
 from skep.planner.members import LASTING_MAX_S, Census, is_exit_count, proven_s, take
-from skep.planner.messages import DEPLOYED_ELSEWHERE, REMOVING, UNREADABLE, UNSEEN, explain_note, explain_retry
+from skep.planner.messages import (
+    DEPLOYED_ELSEWHERE,
+    REMOVING,
+    UNCOUNTED,
+    UNREADABLE,
+    UNSEEN,
+    explain_note,
+    explain_retry,
+)
 from skep.planner.probation import is_rolling_out, probation_s
 
 _NOTED = {
@@ -175,6 +184,8 @@ def _available(census: Census, observed: Observed, plan: Plan) -> Condition:
         return Condition(ConditionType.COMPLETE, not left, reason, f"{done} of {done + left} have completed")
     if census.desired.in_place and census.desired.size and not census.staying:
         return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", no_count)
+    if census.desired.size and LIVES_ELSEWHERE in observed.why:
+        return Condition(ConditionType.AVAILABLE, False, "MinimumReplicasUnavailable", UNCOUNTED)
     ready = sum(m.running + m.completed for m in census.staying) if census.desired.in_place else census.available
     wanted = sum(m.wanted for m in census.staying) if census.desired.in_place else census.desired.size
     enough = ready >= wanted and bool(census.staying or not census.desired.size)

@@ -55,6 +55,8 @@ UNSEEN = "no service found"
 UNREADABLE = "the replica count is unknown"
 """Shown in place of UNSEEN if the services could not be listed."""
 
+UNCOUNTED = "the machines on another server cannot be counted"
+
 REMOVING = "Removing"
 """The reason of the Progressing condition during a deletion."""
 
@@ -327,7 +329,7 @@ def _available(before: Record, after: Record) -> Iterator[EventText]:
         away = next((c.message for c in after.conditions if c.type is ConditionType.UNREACHABLE and c.status), "")
         seen = (
             now.message
-            if now.message in (UNSEEN, UNREADABLE)
+            if now.message in (UNSEEN, UNREADABLE, UNCOUNTED)
             else f"{now.message} {'known to be available' if away else 'available'}"
         )
         yield EventText("Available" if now.status else "Unavailable", f"{seen}: {away}" if away else seen)
