@@ -86,7 +86,7 @@ class Scenario:
     async def _suffer(self) -> None:
         self._arm(steps_max=30)
         await self._send(self.wishes.first())
-        await asyncio.sleep(self.rng.uniform(3, 10))
+        await (self._arrive() if self.wishes.awaits_first else asyncio.sleep(self.rng.uniform(3, 10)))
         for _ in range(self.rng.randint(2, 3)):
             self._arm(steps_max=6)
             if self.rng.random() < 0.4:

@@ -36,6 +36,9 @@ class Wish:
 class Wishes:
     """`allowed` counts the machines and containers that the changes so far may start."""
 
+    awaits_first = False
+    """Whether users wait for their first wish before they make a change."""
+
     def __init__(self, world: World, rng: Random) -> None:
         self.world, self.rng = world, rng
         self.documents: dict[str, Any] = {}
@@ -116,6 +119,11 @@ class Containers(Wishes):
     def changed(self) -> Wish:
         return self._other_workload()
 
+    def _workload(self, name: str, count: int, image: str) -> dict[str, Any]:
+        """During a release, missing replicas may first be created from the last complete template."""
+        self.allowed[CONTAINERS] += max(0, count - self.documents.get(name, {"Count": count})["Count"])
+        return super()._workload(name, count, image)
+
     def wrong(self) -> str:
         wanted = {name: (one["Count"], one["Image"]) for name, one in self.documents.items()}
         return wrong_in_containers(self.world, wanted)
@@ -170,7 +178,9 @@ class MachinesOnOneHost(Machines):
 
 
 class Stack(Wishes):
-    """A stack with a network and a config, on a Swarm."""
+    """A stack with a network and a config. Without its Swarm, the config's content would wait in memory."""
+
+    awaits_first = True
 
     def __init__(self, world: World, rng: Random) -> None:
         super().__init__(world, rng)
