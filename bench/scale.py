@@ -1,7 +1,7 @@
 """The work of one controller on a large cluster: `python -m bench.scale [WORKLOADS...]`, by default 1000 and 10000.
 
 A cluster has a node for every 10 workloads, and a workload has 3 replicas. The real control plane runs in virtual time
-on engines that answer at once (`tests/sim/large.py`), with a store in memory and without a log. The figures are CPU
+on engines that do almost no work (`tests/sim/large.py`), with a store in memory and without a log. The figures are CPU
 time and counts, so they hold on a busy host. They omit HTTP, decoding the engines' responses, and the disk.
 
 - takeover: a new controller starts on the stored state, until it has reconciled everything.

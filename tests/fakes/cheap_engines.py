@@ -1,4 +1,4 @@
-"""Engines that cost the same for each call at any size, and count their calls. They have no faults and take no time.
+"""Engines that cost the same for each call at any size, and count their calls. They have no faults.
 
 They do only what creating, healing and deleting workloads needs. `tests/fakes/engine.py` is the accurate fake.
 """
@@ -15,6 +15,9 @@ from skep.planner.service_spec import STATE_LABEL
 from skep.ports import Clock
 
 DIGEST = "sha256:" + "1" * 64
+LATENCY_S = 0.001
+"""The virtual time of a listing or probe. All reconciles that are due start meanwhile."""
+
 Filters = Mapping[str, Sequence[str]]
 
 
@@ -36,6 +39,7 @@ class CheapEngine:
             stream.put_nowait(event)
 
     async def info(self) -> EngineInfo:
+        await self._clock.sleep(LATENCY_S)
         self._count("info")
         return EngineInfo(
             self.endpoint, self.endpoint, "28", "1.50", "Linux", "inactive", "", "", False, "", "", "", ""
@@ -64,6 +68,7 @@ class CheapEngine:
         return ()
 
     async def containers(self, labels: Mapping[str, str]) -> Sequence[Container]:
+        await self._clock.sleep(LATENCY_S)
         ids = self._of_workload.get(labels[STATE_LABEL], ()) if labels.get(STATE_LABEL) else self.held
         self._count("containers", len(ids))
         return [self.held[id] for id in ids]
@@ -128,6 +133,7 @@ class CheapSwarm(CheapEngine):
     config_ids = network_ids = secret_ids
 
     async def services(self, filters: Filters) -> Sequence[Service]:
+        await self._clock.sleep(LATENCY_S)
         found = [self.named[name] for name in filters["name"] if name in self.named]
         self._count("services", len(found))
         return found

@@ -9,6 +9,7 @@ import pytest
 
 from skep.controller import rounds
 from skep.controller.control_plane import ControlPlane
+from skep.controller.views import ViewCache
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.state import FEW_ENGINES
 from tests.sim.large import REPLICAS, RESYNC_S, SETTLE_S, LargeCluster, apply, delete, name_of
@@ -67,6 +68,26 @@ def test_a_resync_lists_a_swarm_by_pages(monkeypatch: pytest.MonkeyPatch) -> Non
     cluster = played(resync, 21, swarm=True)
     assert (cluster.calls["services"], cluster.calls["tasks"], cluster.stored["writes"]) == (3, 3, 0)
     assert cluster.calls["secret_ids"] == 1
+    assert cluster.calls["info"] < 10
+
+
+@both_kinds
+def test_a_shared_listing_lets_its_workloads_go_on_one_by_one(swarm: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If all went on in one iteration of the event loop, a leader of 10,000 workloads would lose its lease."""
+    bursts = [0]
+
+    def looked(*arguments: object) -> None:
+        if not bursts[-1]:
+            asyncio.get_running_loop().call_soon(bursts.append, 0)
+        bursts[-1] += 1
+
+    async def watched(cluster: LargeCluster, core: ControlPlane) -> None:
+        monkeypatch.setattr(ViewCache, "looked", looked)
+        await resync(cluster, core)
+
+    played(watched, 30, swarm=swarm)
+    assert sum(bursts) == 30
+    assert max(bursts) <= 3
 
 
 @both_kinds

@@ -8,7 +8,9 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 
+from skep.controller import rounds
 from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import REPLACE_TAG, fingerprint, made_of, replace_sha
 from skep.logs import log
@@ -143,7 +145,8 @@ class ClusterRegistry:
         last, asked_s = self._last_good.get(state.name, ("", 0.0))
         if last in {m.endpoint for m in state.managers} and self._clock.monotonic_s() - asked_s < TRUST_S:
             return self._engines.engine(last)
-        good, why = await self._first_good(last, state)
+        ask, round = partial(self._first_good, last, state), rounds.current()
+        good, why = await (round.once((state.name, "manager"), ask) if round else ask())
         if not good:
             self._last_good.pop(state.name, None)
             hint = f". If most of them are gone for good: skep recover {state.name}" if NO_LEADER in why else ""

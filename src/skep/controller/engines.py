@@ -12,6 +12,7 @@ from math import inf
 from urllib.parse import urlsplit
 
 from skep.controller.container_locations import ContainerLocations
+from skep.controller.turnstile import Turnstile
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
@@ -101,7 +102,7 @@ PROBE_TIMEOUT_S = 10.0
 PATIENCE_S = 2.0
 """How long callers wait for a recently started probe. They do not wait if the previous probe failed."""
 
-BATCH_S = 1.0
+BATCH_S = 0.2
 """In a large cluster, probes start and changes are announced at most this often, since either visits every engine."""
 
 EVENTS_MAX = 1000
@@ -174,6 +175,7 @@ class StaticClusters:
         self, static: Sequence[StaticCluster], engines: Engines, clock: Clock, changed: Callable[[str], None]
     ) -> None:
         self._engines, self._clock, self._changed = engines, clock, changed
+        self._turnstile = Turnstile()
         self._clusters = {c.name: _Cluster(c.name, e, ContainerLocations(e)) for c in static for e in [_endpoints(c)]}
 
     def names(self) -> tuple[str, ...]:
@@ -190,15 +192,16 @@ class StaticClusters:
         """
         cluster = self._cluster(name)
         if not cluster.is_large:
-            if awaited := self._probes(cluster):
-                await asyncio.wait(awaited, timeout=PATIENCE_S)
-            return self.known(name)
-        if self.now_s() >= cluster.probed_s + BATCH_S:
-            cluster.probed_s = self.now_s()
-            if awaited := self._probes(cluster):
-                cluster.probing = asyncio.create_task(asyncio.wait(awaited, timeout=PATIENCE_S), name=f"ask {name}")
-        if cluster.probing is not None:
-            await asyncio.shield(cluster.probing)
+            awaited: Sequence[asyncio.Task[object]] = self._probes(cluster)
+        else:
+            if self.now_s() >= cluster.probed_s + BATCH_S:
+                cluster.probed_s = self.now_s()
+                if probes := self._probes(cluster):
+                    cluster.probing = asyncio.create_task(asyncio.wait(probes, timeout=PATIENCE_S), name=f"ask {name}")
+            awaited = [cluster.probing] if cluster.probing and not cluster.probing.done() else []
+        if awaited:
+            await asyncio.wait(awaited, timeout=PATIENCE_S)
+            await self._turnstile.enter()
         return self.known(name)
 
     def _probes(self, cluster: _Cluster) -> list[asyncio.Task[None]]:

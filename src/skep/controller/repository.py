@@ -64,6 +64,9 @@ class OtherGenerationError(ConflictError):
     """The object is not at the expected generation."""
 
 
+DECODED_AT_ONCE = 100
+"""Documents that a start decodes before it yields to the event loop, so that a leader can renew its lease."""
+
 LIVES_MAX = 100
 """Maximum UIDs remembered of predecessors that are still being deleted. Members of older ones are unmanaged."""
 
@@ -117,10 +120,20 @@ class SpecCatalog:
         """Return the specs, sorted by key. Cached until the next write, since every reconcile calls this."""
         prefix = f"spec/{kind}/" if kind else "spec/"
         listed = await self._store.list(prefix)
+        if prefix not in self._listings and len(listed) > DECODED_AT_ONCE:
+            await self._decode_slowly([stored.key for stored in listed])
+            listed = await self._store.list(prefix)
         known = self._listings.get(prefix)
         if known is None or known[0] is not listed:
             known = self._listings[prefix] = (listed, tuple(map(self._document, listed)))
         return known[1]
+
+    async def _decode_slowly(self, paths: Sequence[str]) -> None:
+        for number, path in enumerate(paths, 1):
+            if stored := await self._store.get(path):
+                self._document(stored)
+            if number % DECODED_AT_ONCE == 0:
+                await asyncio.sleep(0)
 
     async def take_over(self) -> tuple[SpecDocument, ...]:
         """Return all specs. Only this catalog writes them from now on, so its index needs no further listing."""
@@ -478,7 +491,9 @@ class RecordRepository:
         told = msgspec.json.decode(restored.value, type=int | dict[str, int]) if restored else {}
         is_restored = isinstance(told, int)
         self._restored = {} if isinstance(told, int) else told
-        for key in await self.keys():
+        for number, key in enumerate(await self.keys(), 1):
+            if number % DECODED_AT_ONCE == 0:
+                await asyncio.sleep(0)
             if key not in known:
                 await self.erase(key)
                 continue

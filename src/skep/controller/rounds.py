@@ -11,6 +11,7 @@ from contextvars import ContextVar, copy_context
 from functools import cached_property
 from typing import Any, TypeVar
 
+from skep.controller.turnstile import Turnstile
 from skep.model.spec import Key
 from skep.ports import Engine
 
@@ -26,6 +27,7 @@ class Round:
     def __init__(self, keys: Sequence[Key], cluster_of: Callable[[Key], str]) -> None:
         self._keys, self._cluster_of = keys, cluster_of
         self._reads: dict[Hashable, asyncio.Task[Any]] = {}
+        self._turnstile = Turnstile()
 
     def page(self, name: str) -> Sequence[str]:
         """The names that are listed together with this one, including itself. All are on one cluster."""
@@ -50,8 +52,11 @@ class Round:
             context.run(leave)
             task = self._reads[what] = asyncio.create_task(run(), name="shared read", context=context)
             task.add_done_callback(lambda done: done.cancelled() or done.exception())  # all waiters may be gone
-        result: T = await asyncio.shield(self._reads[what])
-        return result
+        reading: asyncio.Task[T] = self._reads[what]
+        if not reading.done():
+            await asyncio.wait([reading])
+            await self._turnstile.enter()
+        return reading.result()
 
 
 def _split(names: Sequence[str]) -> list[Sequence[str]]:

@@ -8,7 +8,6 @@ periodic resync wakes every key, in case events were lost (W6).
 import asyncio
 import math
 import random
-from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
@@ -16,6 +15,7 @@ from typing import Protocol
 from skep.controller import rounds
 from skep.controller.reconciler import ReconcileResult
 from skep.controller.repository import SpecCatalog
+from skep.controller.turnstile import Turnstile
 from skep.controller.views import ViewCache
 from skep.logs import log
 from skep.model.errors import BugError, SkepError, StaleTermError
@@ -52,37 +52,6 @@ class RetryLimiter:
         now_s = self._clock.monotonic_s()
         self._full_at_s = max(self._full_at_s, now_s) + 1 / RETRIES_PER_S
         return max(0.0, self._full_at_s - now_s - RETRY_BURST / RETRIES_PER_S)
-
-
-class Turnstile:
-    """Admits one reconcile per iteration of the event loop, so that API requests are served in between.
-
-    A resync wakes thousands of keys at once, and each takes about a millisecond. Only the start is limited: a reconcile
-    that waits for I/O does not block others.
-    """
-
-    def __init__(self) -> None:
-        self._queue: deque[asyncio.Future[None]] = deque()
-        self._turning = False
-
-    async def enter(self) -> None:
-        """Wait for admission, first come, first served."""
-        loop = asyncio.get_running_loop()
-        if not self._turning:
-            self._turning = True
-            loop.call_soon(self._turn)
-            return
-        self._queue.append(waiting := loop.create_future())
-        await waiting
-
-    def _turn(self) -> None:
-        while self._queue:
-            waiting = self._queue.popleft()
-            if not waiting.done():
-                waiting.set_result(None)
-                waiting.get_loop().call_soon(self._turn)
-                return
-        self._turning = False
 
 
 @dataclass(slots=True)
