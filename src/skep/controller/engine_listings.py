@@ -45,7 +45,7 @@ class PatientCalls:
             return asking.result()
         self._slow.add(source)
         self._late[source] = asking
-        asking.add_done_callback(lambda _: self._late.pop(source))
+        asking.add_done_callback(lambda _: self._late.pop(source, None))  # rounds may overlap
         return False
 
     async def _ask(self, source: str, listing: Callable[[], Awaitable[None]]) -> bool:

@@ -205,7 +205,8 @@ class EventWatch:
                     await self._heard(event, engine)
                 elif self._matters(event):
                     self._note(stream, event)
-                    self._wakeups.wake(Key(Kind.WORKLOAD, event.attributes[STATE_LABEL]))
+                    if event.action != "create":
+                        self._wakeups.wake(Key(Kind.WORKLOAD, event.attributes[STATE_LABEL]))
         except UnavailableError as error:
             if opened:
                 self._engines.doubt(stream.cluster, stream.source, str(error))
@@ -243,7 +244,7 @@ class EventWatch:
         told = event.attributes
         ours = told.get(CONTROLLER_LABEL) == self._controller and WORKLOAD_LABEL in told
         known = STATE_LABEL in told and (ours or OWNERS.isdisjoint(told))
-        return known and event.type == "container" and event.action.partition(":")[0] in CHANGES
+        return known and event.type == "container" and event.action.partition(":")[0] in (*CHANGES, "create")
 
     async def _keep_following(self, follow: Callable[[], Awaitable[None]]) -> None:
         while True:

@@ -142,7 +142,7 @@ class SpecCatalog:
         return documents
 
     async def workloads_with(self, terms: Iterable[str]) -> Sequence[SpecDocument]:
-        """Return the workloads that have any of the terms of `workload_index.py`, sorted by key."""
+        """Return the workloads that may have any of the terms of `workload_index.py`, sorted by key."""
         if not self._is_only_writer:
             await self.list(Kind.WORKLOAD)
         return [document for key in self._index.find(terms) if (document := await self.get(key))]
@@ -210,6 +210,7 @@ class SpecCatalog:
             document = replace(document, history=history, owner=owner or (current.owner if current else None))
             await self._drop_home(key)  # a crash may have left it
             value = encode(document)
+            self._index.add(document)  # a write without a response may still succeed
             version = await self._store.put(spec_path(key), value, version=stored.version if stored else 0, term=term)
             self._document(Versioned(spec_path(key), value, version))
             if stored is None and before is not None:
@@ -305,6 +306,7 @@ class SpecCatalog:
         stored = await self._store.get(spec_path(before.key))
         if stored is None or self._document(stored) != before:
             raise ConflictError(f"{before.key} was changed by another request")
+        self._index.add(after)
         await self._store.put(stored.key, encode(after), version=stored.version, term=term)
 
     async def forget(self, key: Key, generation: int) -> bool:

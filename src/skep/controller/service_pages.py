@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 
 from skep.controller import rounds
 from skep.model.dataclass import dataclass
-from skep.model.engine import Service, Task
+from skep.model.engine import Node, Service, Task
 from skep.model.errors import SkepError, UnavailableError
 from skep.planner.service_spec import canary_name
 from skep.ports import Engine
@@ -32,6 +32,14 @@ async def tasks_of(engine: Engine, service: Service) -> Sequence[Task]:
     return (
         page.tasks[service.id] if page and service.id in page.tasks else await engine.tasks({"service": [service.id]})
     )
+
+
+async def nodes_of(engine: Engine, service: Service) -> Sequence[Node]:
+    """The nodes, read after the service and its tasks. An older list would hide the loss or drain that changed them."""
+    round = rounds.current()
+    if round is None or not await _page(engine, service.name):
+        return await engine.nodes()
+    return await round.once((engine.endpoint, "nodes", round.page(service.name)[0]), engine.nodes)
 
 
 async def _page(engine: Engine, workload: str) -> _Page | None:

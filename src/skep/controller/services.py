@@ -523,7 +523,7 @@ class ServiceActuator:
         found = await self._find(engine, workload)
         found, tasks = await self._with_tasks(engine, found) if found else (None, ())
         needs_nodes = found is not None and service_status.needs_nodes(workload.spec, found, tasks)
-        nodes = await rounds.shared(engine, engine.nodes) if needs_nodes else ()
+        nodes = await service_pages.nodes_of(engine, found) if found and needs_nodes else ()
         interrupted = found is not None and service_status.is_interrupted(found, tasks, nodes)
         needs_undo = found is not None and not interrupted and await self._needs_undo(engine, found, tasks)
         self.tasks, self.template = tuple(tasks), found.template if found else ""
@@ -934,13 +934,8 @@ async def until_stopped(engine: Engine, name: str, clock: Clock) -> None:
 async def drained_nodes(engine: Engine, service: Service) -> frozenset[str]:
     """The nodes that the service avoids for a drain in progress. Constraints left by other drains are drift."""
     nodes = nodes_left(service.spec)
-    return (
-        frozenset(
-            n.id for n in await rounds.shared(engine, engine.nodes) if n.id in nodes and n.availability != "active"
-        )
-        if nodes
-        else nodes
-    )
+    listed = await service_pages.nodes_of(engine, service) if nodes else ()
+    return frozenset(n.id for n in listed if n.id in nodes and n.availability != "active")
 
 
 def without_drains(service: Service) -> Service:

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from functools import partial
 
-from skep.controller import rounds, service_status, service_undo
+from skep.controller import rounds, service_pages, service_status, service_undo
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.group_images import GroupImages
 from skep.controller.image_digests import FindAlias, is_awaited, is_due, pinned
@@ -312,7 +312,7 @@ class StackServiceActuator(ServiceActuator):
         found, tasks = await self._with_tasks(engine, found)
         spec = stack_service.with_mode_of(self._workload.spec, found.spec)
         self.tasks, self.template = service_status.shown_tasks(spec, tasks), found.template
-        nodes = await rounds.shared(engine, engine.nodes) if service_status.needs_nodes(spec, found, tasks) else ()
+        nodes = await service_pages.nodes_of(engine, found) if service_status.needs_nodes(spec, found, tasks) else ()
         counts = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
         changed = self._differences(found, desired.fingerprint)
         member = self._counted_member(found, counts, desired.fingerprint)

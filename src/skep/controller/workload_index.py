@@ -32,16 +32,18 @@ class WorkloadIndex:
         return sorted({key for term in terms for key in self._keys.get(term, ())}, key=str)
 
     def put(self, document: SpecDocument) -> None:
-        """Other kinds than workloads are ignored."""
+        self.remove(document.key)
+        self.add(document)
+
+    def add(self, document: SpecDocument) -> None:
+        """Keep the key's earlier terms too. Other kinds than workloads are ignored."""
         key = document.key
         if key.kind is not Kind.WORKLOAD:
             return
         spec = spec_of(document.spec)
         ports = port_terms(spec) if isinstance(spec, WorkloadSpec) else []
-        self.remove(key)
-        self._terms[key] = tuple(
-            {name_term(key.name), *ports, *([stack_term(document.owner.stack)] if document.owner else [])}
-        )
+        stack = [stack_term(document.owner.stack)] if document.owner else []
+        self._terms[key] = tuple({*self._terms.get(key, ()), name_term(key.name), *ports, *stack})
         for term in self._terms[key]:
             self._keys.setdefault(term, set()).add(key)
 
