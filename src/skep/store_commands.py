@@ -138,8 +138,10 @@ async def _copy_store(source: Settings, target: Settings, home: Path, force: boo
         if source.store.kind == "sqlite" and (home / KEY_FILE).exists():
             await StoredSecrets.of(origin.store, home / KEY_FILE)
         is_shared_now = source.store.kind == "sqlite" and target.store.kind != "sqlite"
-        additions = partial(homes_of_copied_groups, host=_host(source, home)) if is_shared_now else lambda paths: {}
-        documents = await copy.move(origin, destination, additions, force=force)
+        host = _host(source, home) if is_shared_now else None
+        documents = await copy.move(
+            origin, destination, lambda paths: homes_of_copied_groups(paths, host) if host else {}, force=force
+        )
     return Moved(origin.name, destination.name, copy.count_specs(documents), len(documents))
 
 

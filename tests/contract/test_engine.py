@@ -5,6 +5,7 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from inspect import signature
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -14,14 +15,17 @@ from skep.docker.engine import DockerEngines
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.plugins.docker.instances import DockerInstances
 from skep.ports import SharedStore
+from skep.store.backup import read_store
 from skep.store.replicated import ReplicatedStore
 from skep.store.swarm import SwarmDriver
+from tests.cli.shell import PROGRAM
 from tests.contract import engine_containers, engine_local, engine_objects, engine_swarm, test_store
 from tests.contract.engine_bed import Bed, Check, name, swarm_of_two
 from tests.engines.host import HostEngine
 from tests.fakes.store_swarm import KEY
 from tests.sim.loop import SimClock, run
 from tests.sim.world import World
+from tests.store.test_copy import sqlite_with
 
 CHECKS: list[Check] = [*engine_swarm.CHECKS, *engine_containers.CHECKS, *engine_local.CHECKS, *engine_objects.CHECKS]
 
@@ -97,3 +101,26 @@ def test_store_in_a_real_swarm(test: Callable[..., Awaitable[None]], on_real_bed
             await test(await open_store() if "store" in signature(test).parameters else open_store)
 
     on_real_bed(check)
+
+
+@pytest.mark.docker
+@pytest.mark.slow
+def test_state_moves_through_a_real_swarm_and_back(tmp_path: Path, on_real_bed: Callable[[Check], None]) -> None:
+    state = {f"spec/workload/w{number}": secrets.token_bytes(10_000) for number in range(100)}
+    store, key = sqlite_with(tmp_path / "s" / "skep.db", state), tmp_path / "key"
+    key.write_bytes(KEY)
+
+    async def check(bed: Bed) -> None:
+        settings = ["--state-dir", store.parent, "--controller", name(), "--store-key", key]
+        settings += ["--cluster", f"main={bed.manager.endpoint}"]
+        for words in (
+            ("store", "copy", store, "swarm://main"),
+            ("backup", tmp_path / "backup", "--store", "swarm://main"),
+            ("restore", tmp_path / "backup", "--store", "swarm://main", "--force"),
+            ("store", "copy", "swarm://main", store),
+        ):
+            process = await asyncio.create_subprocess_exec(*PROGRAM, *map(str, (*words, *settings)))
+            assert await process.wait() == 0, words
+
+    on_real_bed(check)
+    assert read_store(store) == state | {"restored": b"1"}

@@ -5,7 +5,7 @@ One seed alone: SKEP_SIM_SEED=17 pytest tests/sim/test_lost_engines.py.
 
 import pytest
 
-from skep.model.state import ConditionType
+from skep.model.state import FEW_ENGINES, ConditionType
 from tests.sim.container_farm import Farm, farmed
 from tests.sim.container_hosts import AloneHost
 from tests.sim.container_watch import Fewest
@@ -45,6 +45,23 @@ def test_f10_what_a_lost_engine_ran_is_made_elsewhere_and_is_too_much_when_it_re
         assert len(farm.made_s()) == 8
 
     farmed(body, engines=3, seed=seed)
+
+
+def test_f10_a_large_cluster_also_replaces_what_a_lost_engine_ran() -> None:
+    async def body(farm: Farm) -> None:
+        await farm.up(6)
+        await farm.clock.sleep(1)
+        lost, _ = farm.containers()[0]
+        lost.cut(100)
+        await farm.clock.sleep(29)
+        assert elsewhere(farm, lost) == 5
+        await farm.clock.sleep(1 + 3 + START_S)
+        assert elsewhere(farm, lost) == 6
+        await farm.clock.sleep(70)
+        await farm.right(60)
+        assert len(farm.made_s()) == 7
+
+    farmed(body, engines=FEW_ENGINES + 1, seed=1)
 
 
 @pytest.mark.parametrize("image", ["web:2", "web:slow"])
