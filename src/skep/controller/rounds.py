@@ -79,6 +79,7 @@ def leave() -> None:
 
 
 def current() -> Round | None:
+    """The round of the running task, or None if it reads for itself."""
     return _current.get()
 
 
