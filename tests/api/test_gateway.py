@@ -312,13 +312,11 @@ async def test_a_full_store_counts_as_lost_and_its_data_ages(a: Server, monkeypa
     assert int((await a.ask("GET", WEB)).headers["skep-stale"]) >= 1000
 
 
-async def test_the_state_managers_status_outwaits_a_crash(tmp_path: Path) -> None:
+async def test_the_state_managers_status_reports_no_counts_that_nobody_took(tmp_path: Path) -> None:
     async with serving("c", tmp_path, replace(PATIENT, read_s=0)) as c:
-        counts = asyncio.create_task(c.ask("GET", "/status"))
-        await seen(lambda: c.arrived)
-        assert "skep-stale" in (await c.ask("GET", WEB)).headers
-        c.follow(c)
-        assert "skep-stale" not in (await counts).headers
+        c.plane.script.extend([(replace(WORKLOAD, current=0, observed_age_s=-1),)] * 2)
+        answer = await c.ask("GET", "/status")
+        assert answer.json()["error"] == "no server leads, and this one has not counted the containers"
 
 
 async def test_the_first_status_of_a_term_waits_for_observations(a: Server) -> None:

@@ -38,8 +38,8 @@ _LOCAL = re.compile(r"/(healthz|readyz|metrics|v1/(session|web/link|openapi\.jso
 _STORED = re.compile(r"/v1/(groups|workloads|stacks)/[^/]+/(spec|history)")
 """The paths that need only the store."""
 
-_COUNTS = "/status"
-"""Its clients know nothing of stale data, and would read a follower's copy as an outage. It waits like a change."""
+STALE_STREAM_S = 5.0
+"""A stale stream ends after this time if a leader exists, so that its client tries to reach the leader again."""
 
 RETRY_S = 0.1
 """The interval between attempts to reach the leader."""
@@ -52,12 +52,12 @@ GRACE_S = 0.5
 class Waits:
     """The limits for reaching a leader.
 
-    `read_s`: until a read gets stale data instead.
-    `change_s`: until a change fails. It outlasts the hand-over after a crash (17 s), but not a client's timeout (30 s).
+    `read_s`, `change_s`: until a read gets stale data, and until a change fails. They outlast the hand-over after a
+    crash (17 s), but not a client's timeout (30 s).
     `probe_s`: for a server or a store that may be gone, if there is another way to respond.
     """
 
-    read_s: float = 5.0
+    read_s: float = 20.0
     change_s: float = 20.0
     probe_s: float = 2.0
 
@@ -128,7 +128,7 @@ class Gateway:
                 message = {**message, "headers": [*message["headers"], (STALE, b"%.0f" % age_s)]}
             await call.send(message)
 
-        await self._serve(call.scope, call.receive, send, self._waits.read_s if view.leader else None)
+        await self._serve(call.scope, call.receive, send, STALE_STREAM_S if view.leader else None)
 
     # --- Following
 
@@ -176,7 +176,7 @@ class Gateway:
 
     async def _reach_leader(self, call: Call) -> None:
         """Wait for a leader. An expired holder is tried too: only this server may have lost the store."""
-        left_s = self._waits.read_s if call.is_read and call.scope["path"] != _COUNTS else self._waits.change_s
+        left_s = self._waits.read_s if call.is_read else self._waits.change_s
         while not self._watch.is_leading():
             began_s, is_lost = time.monotonic(), self._watch.is_store_lost()
             attempt = await self._forward(call, self._waits.probe_s if is_lost else max(left_s, self._waits.probe_s))

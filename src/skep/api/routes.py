@@ -20,7 +20,7 @@ from skep.api.schemas import answer, json_array
 from skep.api.server import BodyLimit
 from skep.api.web_server import WebServer
 from skep.model.dataclass import dataclass
-from skep.model.errors import Fault, InvalidError, NotReadyError
+from skep.model.errors import Fault, InvalidError, NotReadyError, UnavailableError
 from skep.model.overview import ProblemView
 from skep.model.spec import Kind
 from skep.model.views import ApplyOptions, ChangeView, KeyView
@@ -143,6 +143,8 @@ def _reference_status_router(front: ControlPlaneApi, *, is_new_term: bool) -> AP
         listed = await front.listed(Kind.WORKLOAD)
         if is_new_term and min(listed.ages_s, default=0) < 0:
             listed = await front.listed(Kind.WORKLOAD, fresh=True)
+        if min(listed.ages_s, default=0) < 0 and not front.is_ready():  # this format cannot say "unknown"
+            raise UnavailableError("no server leads, and this one has not counted the containers")
         is_new_term = False
         return Response(reference_body(await texts.of(listed.views)), media_type="application/json")
 
