@@ -252,7 +252,7 @@ class ControlPlane:
         await self._event_log.load()
         self._records = RecordRepository(self._world.store, self._world.clock, 0)
         self._create_reconcilers(asyncio.TaskGroup(), self._records)
-        self._monitor.expect(document.key for document in await self._catalog.list())
+        self._monitor.expect(document.key for document in await self._catalog.load())
 
     async def _check_cluster_names(self) -> None:
         both = sorted((await self._formed_clusters()) & set(self._world.static.names()))

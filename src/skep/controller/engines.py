@@ -261,7 +261,7 @@ class StaticClusters:
     def changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
         """Return the containers in `among` that had events."""
         befallen = self._endpoint(name, source).befallen
-        return [container for container in among if container in befallen]
+        return sorted(container for container in among if container in befallen)
 
     def pop_changed(self, name: str, source: str, among: Collection[str]) -> list[str]:
         """Like `changed`, but clears the events. The caller inspects each container."""

@@ -120,24 +120,22 @@ class SpecCatalog:
         """Return the specs, sorted by key. Cached until the next write, since every reconcile calls this."""
         prefix = f"spec/{kind}/" if kind else "spec/"
         listed = await self._store.list(prefix)
-        if prefix not in self._listings and len(listed) > DECODED_AT_ONCE:
-            await self._decode_slowly([stored.key for stored in listed])
-            listed = await self._store.list(prefix)
         known = self._listings.get(prefix)
         if known is None or known[0] is not listed:
             known = self._listings[prefix] = (listed, tuple(map(self._document, listed)))
         return known[1]
 
-    async def _decode_slowly(self, paths: Sequence[str]) -> None:
-        for number, path in enumerate(paths, 1):
-            if stored := await self._store.get(path):
-                self._document(stored)
+    async def load(self) -> tuple[SpecDocument, ...]:
+        """Like `list`, but yields to the event loop while it decodes. For the first listing."""
+        for number, stored in enumerate(await self._store.list("spec/"), 1):
+            self._document(stored)
             if number % DECODED_AT_ONCE == 0:
                 await asyncio.sleep(0)
+        return await self.list()
 
     async def take_over(self) -> tuple[SpecDocument, ...]:
         """Return all specs. Only this catalog writes them from now on, so its index needs no further listing."""
-        documents = await self.list()
+        documents = await self.load()
         self._is_only_writer = True
         return documents
 

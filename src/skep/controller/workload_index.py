@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from skep.model.spec import Key, Kind, WorkloadSpec
-from skep.store.documents import SpecDocument, spec_of
+from skep.store.documents import SpecDocument, is_readable, spec_of
 
 
 def name_term(name: str) -> str:
@@ -40,7 +40,7 @@ class WorkloadIndex:
         key = document.key
         if key.kind is not Kind.WORKLOAD:
             return
-        spec = spec_of(document.spec)
+        spec = spec_of(document.spec) if is_readable(document.spec) else None
         ports = port_terms(spec) if isinstance(spec, WorkloadSpec) else []
         stack = [stack_term(document.owner.stack)] if document.owner else []
         self._terms[key] = tuple({*self._terms.get(key, ()), name_term(key.name), *ports, *stack})

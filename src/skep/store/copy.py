@@ -37,6 +37,7 @@ async def documents_of(store: Store) -> dict[str, bytes]:
 
 
 def count_specs(paths: Collection[str]) -> int:
+    """The number of groups, workloads and stacks."""
     return sum(path.startswith("spec/") for path in paths)
 
 
