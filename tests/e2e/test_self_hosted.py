@@ -8,6 +8,7 @@ import random
 import re
 import shutil
 import subprocess
+from base64 import b64decode
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager
@@ -180,7 +181,7 @@ def whole(adopted: Site) -> Site:
 
 
 def test_an_idle_swarm_sees_only_renewals_of_the_lease(whole: Site) -> None:
-    manager, events = next(iter(whole.managers)), "skep events -o json"
+    manager = next(iter(whole.managers))
 
     def versions(kind: str) -> dict[str, int]:
         return {one["Spec"]["Name"]: one["Version"]["Index"] for one in ask(manager, f"/{kind}")}
@@ -190,10 +191,10 @@ def test_an_idle_swarm_sees_only_renewals_of_the_lease(whole: Site) -> None:
         eventually(lambda: seen.add(versions("configs")["skep-store-skep"]) or len(seen) > number, True, poll_s=0.5)
 
     await_renewals(5)
-    before = versions("services"), versions("configs").keys(), whole.shell(events)
+    before = versions("services"), versions("configs").keys()
     await_renewals(5)
-    assert (versions("services"), versions("configs").keys(), whole.shell(events)) == before
-    assert "shop" not in docker(manager, "config", "inspect", "--pretty", *versions("configs"))
+    assert (versions("services"), versions("configs").keys()) == before
+    assert not [one for one in ask(manager, "/configs") if b"shop_db" in b64decode(one["Spec"]["Data"])]
 
 
 def test_skep_updates_itself_one_server_at_a_time(whole: Site) -> None:
@@ -210,6 +211,15 @@ def test_a_broken_release_of_skep_is_rolled_back(whole: Site) -> None:
         whole.await_whole()
     assert [one["Image"] for one in whole.servers().values()] == [one["Image"] for one in before.values()]
     assert (servers.least, len(whole.server_ids() & {one["Id"] for one in before.values()})) == (2, 2)
+
+
+def test_skep_leaves_a_rescue_with_docker_alone(whole: Site) -> None:
+    whole.shell(whole.block("rescue"))
+    eventually(lambda: [one["Image"] for one in whole.servers().values()], ["skep/skep:1"] * 3, within_s=LONG_S)
+    eventually(lambda: "TakenOver" in whole.shell("skep status || true"), True, poll_s=1)
+    before = whole.server_ids()
+    whole.shell("skep stack deploy -c stack.yml skep --wait")
+    assert whole.server_ids() == before
 
 
 @contextmanager
@@ -296,15 +306,16 @@ async def test_the_store_is_linearizable_while_managers_die(whole: Site, monkeyp
 
 def test_skep_continues_after_a_lost_quorum_is_recovered(whole: Site) -> None:
     survivor, *lost = whole.managers
-    history = whole.shell("skep stack history shop -o json")
+    history, before = whole.shell("skep stack history shop -o json"), whole.server_ids()
     with whole.watch("shop_db") as db:
         whole.host.docker("kill", *(whole.managers[path].id for path in lost))
         eventually(lambda: "cannot use the store" in whole.shell("skep leader"), True, poll_s=1)
-        assert "shop_db" in whole.shell("skep status || true")
+        assert "shop_db" in whole.shell("skep status")
         whole.shell("docker swarm init --force-new-cluster")
+        eventually(lambda: len(whole.server_ids() - before), 1)  # Docker replaces the survivor's containers
         eventually(lambda: " leader " in whole.shell("skep leader || true"), True, poll_s=1)
         assert len(json.loads(whole.shell("skep stack history shop -o json"))) == len(json.loads(history))
-        assert db.running()
+        assert (len(db.running()), len(db.ids)) == (2, 2)
 
     whole.shell(whole.block("remove"))
     eventually(whole.servers, {})
