@@ -50,7 +50,7 @@ from skep.controller.services import MarkOfLogin, ServiceBackend, no_logins
 from skep.controller.stack_services import ClientLogins, RecentImages, StackServices, is_taken_over
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
-from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view
+from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view, with_error
 from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.dataclass import dataclass
@@ -92,6 +92,8 @@ if TYPE_CHECKING:
 
 FRESH_S = 1.0
 """A request for fresh status triggers a reconcile if the last observation is older than this."""
+
+UNOBSERVED = "no leader responds, so the number of running members is unknown"
 
 TOGETHER_MIN = 20
 """A request for the fresh status of this many objects lists whole engines, instead of each object."""
@@ -209,7 +211,7 @@ class ControlPlane:
         self._nodes = Nodes(
             world.clusters, world.static, self._drain_queue, self._groups_on, self.standing, world.clock
         )
-        self.ready = asyncio.Event()
+        self.ready, self._is_standing_by = asyncio.Event(), False
 
     async def run(self, holder: str) -> None:
         """Acquire a leadership term and reconcile until cancelled.
@@ -248,6 +250,7 @@ class ControlPlane:
 
     async def stand_by(self) -> None:
         """Answer queries from the store without reconciling, as a follower does. Use this instead of `run`."""
+        self._is_standing_by = True
         await self._world.clusters.begin(0)
         await self._event_log.load()
         self._records = RecordRepository(self._world.store, self._world.clock, 0)
@@ -624,7 +627,8 @@ class ControlPlane:
     async def _key_view(self, document: SpecDocument) -> KeyView:
         reconciler, key = self._reconciler(document.key.kind), document.key
         record = await self._record(key)
-        return key_view(document, record, reconciler.seen(key), self._now(), reconciler.trouble(key))
+        view = key_view(document, record, reconciler.seen(key), self._now(), reconciler.trouble(key))
+        return with_error(view, UNOBSERVED, self._now()) if self._is_standing_by and not document.fault else view
 
     async def view(self, key: Key) -> KeyView:
         """Return the fresh, detailed status of one object."""

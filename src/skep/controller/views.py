@@ -57,7 +57,7 @@ def key_view(
     if document.fault:
         unread = Condition(ConditionType.WAITING, True, "SpecUnreadable", document.fault, now.wall_s)
         return replace(view, converged=False, conditions=(unread,), waiting=(document.fault,))
-    return _with_error(view, trouble, now) if trouble else view
+    return with_error(view, f"the last reconcile failed: {trouble}", now) if trouble else view
 
 
 def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
@@ -67,10 +67,10 @@ def after_losses(view: KeyView, losses: Mapping[str, float]) -> KeyView:
     return replace(view, unproven_s=max(view.unproven_s, losses[view.cluster]))
 
 
-def _with_error(view: KeyView, trouble: str, now: Now) -> KeyView:
-    """Mark the view as stale after a failed reconcile. It is not converged until one succeeds (W50)."""
+def with_error(view: KeyView, message: str, now: Now) -> KeyView:
+    """Mark the view as stale. It is not converged until a reconcile succeeds (W50)."""
     since_s = now.wall_s - max(0.0, view.observed_age_s)
-    failed = Condition(ConditionType.UNREACHABLE, True, "LookFailed", f"the last reconcile failed: {trouble}", since_s)
+    failed = Condition(ConditionType.UNREACHABLE, True, "LookFailed", message, since_s)
     others = tuple(c for c in view.conditions if c.type is not ConditionType.UNREACHABLE)
     return replace(view, converged=False, conditions=(*others, failed), waiting=(*view.waiting, failed.message))
 

@@ -1,0 +1,27 @@
+"""A follower's control plane answers from the store, and claims nothing about members."""
+
+from skep.controller.control_plane import UNOBSERVED
+from skep.model.spec import Key, Kind
+from tests.sim.controller import managers, simulation, workload
+from tests.sim.faults import Gate
+from tests.sim.loop import run
+
+WEB = Key(Kind.WORKLOAD, "web")
+
+
+def test_a_follower_has_specs_and_events_but_says_that_counts_are_unknown() -> None:
+    async def scenario() -> None:
+        sim = simulation(1)
+        async with sim.running() as leader:
+            await sim.apply(managers(), workload(count=2))
+            await sim.converged(300)
+            events, spec = await leader.events(0, 0), await leader.spec(WEB)
+        follower = sim._build(Gate(sim.world, 0))
+        await follower.stand_by()
+        assert (await follower.events(0, 0), await follower.spec(WEB)) == (events, spec)
+        for view in (*await follower.views(), await follower.view(WEB)):
+            assert (view.converged, view.waiting) == (False, (UNOBSERVED,))
+        assert {problem.reason for problem in (await follower.overview()).problems} <= {"LookFailed"}
+        assert not follower.is_ready()
+
+    run(scenario)
