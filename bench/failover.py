@@ -12,11 +12,16 @@ import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from functools import partial
 
 from tests.e2e.failover_servers import Route, Server, etcd_route, leader_of, others, running_servers
 from tests.e2e.proxied import workload
+from tests.e2e.skep import Skep
+from tests.e2e.specs import changed, document, quickstart
+from tests.e2e.world import World
 from tests.engines.etcd import etcd_cluster
 from tests.engines.host import HostEngine, host_engine
+from tests.engines.proxy import Proxy, silent
 
 from bench.lab import until
 from bench.table import Row, told
@@ -30,13 +35,45 @@ SIGNALS = {"SIGTERM": signal.SIGTERM, "kill -9": signal.SIGKILL}
 
 
 @contextmanager
-def etcd_routes() -> Iterator[Sequence[Route]]:
+def etcd_routes(engine: HostEngine) -> Iterator[Sequence[Route]]:
     """Three members with TLS."""
     with etcd_cluster() as etcd, ExitStack() as stack:
         yield [stack.enter_context(etcd_route(etcd)) for _ in range(SERVERS)]
 
 
-STORES: Mapping[str, Callable[[], AbstractContextManager[Sequence[Route]]]] = {"etcd": etcd_routes}
+@contextmanager
+def swarm_routes(engine: HostEngine) -> Iterator[Sequence[Route]]:
+    """Three managers. Each server uses its own, through a proxy."""
+    with ExitStack() as stack:
+        stack.callback((builder := Skep(engine, "10.31.0")).remove)
+        builder.start()
+        builder.run("image", "example")
+        managers = document(quickstart(builder), "ID: managers")
+        builder.apply(changed(managers, '"10.31.0.10"', '"10.31.0.10", "10.31.0.11", "10.31.0.12"', 1))
+        builder.stop()
+        (key := builder.state / "store.key").write_bytes(random.randbytes(32))
+        world, routes = World(builder), []
+        for number, manager in enumerate(world.machines()):
+            proxy = stack.enter_context(Proxy(world.socket(manager), builder.state / f"{number}.sock").running())
+            (config := builder.state / f"{number}.toml").write_text(f'clusters.swarm.endpoints = ["{proxy.endpoint}"]')
+            settings = {"SKEP_CONFIG": str(config), "SKEP_STORE": "swarm://swarm", "SKEP_STORE_KEY": str(key)}
+            routes.append(Route(settings, partial(silenced, proxy)))
+        yield routes
+
+
+@contextmanager
+def silenced(proxy: Proxy) -> Iterator[None]:
+    """No request reaches the engine in the block."""
+    for method in ("GET", "POST", "DELETE"):
+        proxy.add(silent, method)
+    yield
+    proxy.clear()
+
+
+STORES: Mapping[str, Callable[[HostEngine], AbstractContextManager[Sequence[Route]]]] = {
+    "etcd": etcd_routes,
+    "swarm": swarm_routes,
+}
 """Each starts a store, and gives a route to it for each server."""
 
 
@@ -86,7 +123,7 @@ def restart_s(server: Server, fault: str) -> float:
 def rows(store: str, engine: HostEngine, rounds: int) -> Iterator[Row]:
     """The shared store and SQLite take turns. SQLite cannot be cut off."""
     with (
-        STORES[store]() as routes,
+        STORES[store](engine) as routes,
         serving(engine, routes) as servers,
         serving(engine, [Route({}, ExitStack)]) as alone,
     ):
