@@ -106,8 +106,8 @@ class WorkerPool:
         self._wake(key, None)
 
     def wake_together(self, keys: Sequence[Key]) -> None:
-        """Like `wake`, but workloads share their reads."""
-        round = rounds.Round(keys, self._cluster_of) if self._kind is Kind.WORKLOAD else None
+        """Like `wake`, but workloads and stacks share their reads."""
+        round = rounds.Round(keys, self._cluster_of) if self._kind is not Kind.GROUP else None
         for key in keys:
             self._wake(key, round)
 

@@ -1,13 +1,16 @@
 """Prepares a stack's cluster for its workloads, and cleans up after them."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.engines import StaticClusters
 from skep.controller.repository import RecordRepository, SpecCatalog
+from skep.controller.rounds import Round
 from skep.controller.stacks.history import stack_of
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
+from skep.controller.stacks.resync import ClusterListing
 from skep.controller.workloads import CONTAINERS
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError
@@ -66,6 +69,21 @@ class StackClusters:
             unmanaged=tuple(sorted(service.name for service in unmanaged)),
         )
 
+    async def is_unchanged(self, document: SpecDocument, cluster: str, facts: ClusterFacts, round: Round) -> bool:
+        """Whether `prepare` would do nothing and return `facts` again, judging by the round's shared listing."""
+
+        async def read() -> ClusterListing:
+            async with self.objects.driver(cluster, document.key.name) as driver:
+                return ClusterListing.of(await driver.objects(), await self._services(cluster, {}))
+
+        try:
+            listing, stack = await round.once(("stacks", cluster), read), document.key.name
+        except (NotReadyError, UnavailableError):
+            return False
+        unmanaged = await self._unmanaged(document, listing.services.get(stack, ()))
+        is_same = facts == ClusterFacts(unmanaged=tuple(sorted(service.name for service in unmanaged)))
+        return is_same and listing.is_in_order(stack, contents_of(document.history))
+
     async def _labelled(self, stack: str, cluster: str) -> list[Service]:
         return await self._services(cluster, {"label": [f"{NAMESPACE_LABEL}={stack}"]})
 
@@ -84,10 +102,13 @@ class StackClusters:
 
     async def unmanaged(self, document: SpecDocument, cluster: str) -> list[Service]:
         """The services with the stack's label that it does not declare, and that no workload or other skep manages."""
+        return await self._unmanaged(document, await self._labelled(document.key.name, cluster))
+
+    async def _unmanaged(self, document: SpecDocument, labelled: Sequence[Service]) -> list[Service]:
         declared = {str(service.body["Name"]) for service in stack_of(document.spec).contents.services}
         return [
             service
-            for service in await self._labelled(document.key.name, cluster)
+            for service in labelled
             if service.name not in declared
             and service.labels.get(CONTROLLER_LABEL, self._controller) == self._controller
             and not await self._catalog.get(Key(Kind.WORKLOAD, service.labels.get(WORKLOAD_LABEL, service.name)))

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from weakref import WeakValueDictionary
 
+from skep.controller import rounds
 from skep.controller.preview import change_of
 from skep.controller.reconciler import AUTHOR, ReconcileResult, backup_hold
 from skep.controller.replica_views import Now
@@ -100,9 +101,11 @@ class StackReconciler:
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
 
     async def reconcile(self, key: Key) -> ReconcileResult:
-        """Reconcile the stack once."""
+        """Reconcile the stack once. A shared listing only decides whether the cluster needs a closer look."""
+        round = rounds.current()
+        rounds.leave()
         try:
-            result = await self._reconcile(key)
+            result = await self._reconcile(key, round)
         except StaleTermError:
             raise
         except ConflictError:  # a user changed the stack or a workload meanwhile
@@ -115,7 +118,7 @@ class StackReconciler:
         await self._event_log.flush()
         return result
 
-    async def _reconcile(self, key: Key) -> ReconcileResult:
+    async def _reconcile(self, key: Key, round: rounds.Round | None) -> ReconcileResult:
         document = await self._catalog.get(key)
         if document is None:
             await self.free_workloads(key)
@@ -125,7 +128,7 @@ class StackReconciler:
             raise RefusedError(document.fault)
         record = await self._records.read(key)
         await self._event_log.flush()  # the request's events must not wait for a slow cluster
-        check = await self._check_cluster(document, record)
+        check = await self._check_cluster(document, record, round)
         if not (record.made_in or check.facts.hold or document.removed):
             record = replace(record, made_in=check.cluster, made_static=self._clusters.is_static(check.cluster))
             await self._records.write(record)
@@ -162,11 +165,20 @@ class StackReconciler:
 
     # --- Observing
 
-    async def _check_cluster(self, document: SpecDocument, record: Record) -> _ClusterCheck:
+    async def _check_cluster(
+        self, document: SpecDocument, record: Record, round: rounds.Round | None = None
+    ) -> _ClusterCheck:
         key, last = document.key, self._checks.get(document.key)
         if last and last.generation == document.generation:
             is_urgent = last.facts.hold or last.facts.object_error
             if self._clock.monotonic_s() - last.at_s < (POLL_S if is_urgent else CLUSTER_AGE_S):
+                return last
+            if (
+                round
+                and last.collected
+                and await self._clusters.is_unchanged(document, last.cluster, last.facts, round)
+            ):
+                last.at_s = self._clock.monotonic_s()
                 return last
         cluster = await self._clusters.locate(document, record)
         if await self._records.is_restored(key, document.generation) and not current_deploy(document).succeeded:
