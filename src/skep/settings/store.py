@@ -34,7 +34,10 @@ def store_location(text: str, folder: Path = Path()) -> StoreLocation:
     if not is_url:
         if re.match(r"(etcd|swarm):", text):
             raise ValueError(_FORMS)
-        return StoreLocation("sqlite", str((folder / Path(text).expanduser()).absolute()))
+        try:
+            return StoreLocation("sqlite", str((folder / Path(text).expanduser()).absolute()))
+        except RuntimeError as error:
+            raise ValueError(f"there is no home directory {Path(text).parts[0]}") from error
     if "@" in rest:
         raise ValueError("must not contain a user or password: for etcd, use client certificates with store_tls")
     if scheme == "swarm" and rest:
@@ -52,7 +55,8 @@ def with_port(address: str, default: int) -> str:
     """HOST or HOST:PORT, as HOST:PORT. Raises ValueError if it is invalid."""
     full = address if re.search(r":\d+$", address) else f"{address}:{default}"
     try:
-        if all(listen_address(full)):
+        host, port = listen_address(full)
+        if host.encode("idna") and port:  # a look-up raises UnicodeError for an empty or overlong label
             return full
     except ValueError:
         pass
