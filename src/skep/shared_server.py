@@ -1,6 +1,7 @@
 """One of several servers on a shared store: takes part in the election, and builds a control plane for each term."""
 
 import asyncio
+import gc
 import ipaddress
 import secrets
 import socket
@@ -139,6 +140,8 @@ class SharedServer:
 
     async def _switch(self, daemon: Daemon, connections: AsyncExitStack, *, has_led: bool) -> None:
         before, self._connections = self._connections, connections
+        if self._has_led:
+            gc.unfreeze()  # the former term's objects have cycles, and would otherwise stay frozen for an hour
         self._front, self._has_led = daemon, has_led
         await asyncio.shield(before.aclose())
 

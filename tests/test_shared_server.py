@@ -1,0 +1,66 @@
+"""The control plane that one of several servers shows as a follower, as the leader, and after its term."""
+
+import asyncio
+import gc
+import weakref
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+from skep.assembly import HostEngine
+from skep.controller.election import POLL_S
+from skep.model.errors import NotFoundError
+from skep.model.leadership import Candidate, Lease
+from skep.settings import load
+from skep.shared_server import SharedServer
+from skep.store.replicated import ReplicatedStore
+from tests.conditions import until
+from tests.fakes.store_driver import FakeReplicas
+
+
+async def holds(condition: Callable[[], bool]) -> None:
+    async def read() -> bool:
+        return condition()
+
+    await until(read, True)
+
+
+async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("INFRAKIT_PLUGINS_DIR", str(tmp_path / "plugins"))
+    replicas, b = FakeReplicas(), Candidate("b", "b:1", "2")
+    store, other = ReplicatedStore(replicas.driver()), ReplicatedStore(replicas.driver())
+    settings = load({"state_dir": str(tmp_path), "store": "etcd://127.0.0.1", "lease_s": "15"}, {})
+    server = SharedServer(settings, store, HostEngine("", error=NotFoundError("no engine")), Candidate("a", "a:1", "1"))
+
+    async def set_lease(lease: Lease) -> None:
+        await other.replace_lease(await other.refresh(), lease)
+
+    await set_lease(Lease(1, b, 600))
+    running = asyncio.create_task(server.run())
+    try:
+        await holds(lambda: server.view().leader == "b")
+        assert (server.view().role, server.holder_address(), server.front().is_ready()) == ("follower", "b:1", False)
+        assert replicas.documents == {}
+
+        await set_lease(Lease(2))
+        await holds(lambda: server.front().is_ready())
+        assert (server.view().role, server.view().term, await server.peer_secret() is None) == ("leader", 3, False)
+        led = weakref.ref(server.front())
+        gc.freeze()  # as the daemon does with all that survives a full collection
+
+        await set_lease(Lease(0))  # the store was restored, so nobody may lead for one lease
+        await server.refresh()
+        await asyncio.sleep(2 * POLL_S)  # lets the server look at the lease
+        assert (server.view().role, server.front() is led(), server.front().is_ready()) == ("follower", True, False)
+
+        await set_lease(Lease(9, b, 600))
+        await holds(lambda: server.front() is not led())
+        await holds(lambda: gc.collect() >= 0 and led() is None)
+    finally:
+        gc.unfreeze()
+        running.cancel()
+        await asyncio.wait([running])
+    assert running.cancelled()
