@@ -189,6 +189,8 @@ async def _restore_shared(settings: Settings, source: Path, force: bool) -> back
         documents |= homes_of_copied_groups(documents.keys(), _host(settings, settings.state_dir))
         target = await _held(settings, stack, "skep restore")
         await copy.fill(target, documents, str(source), force=force)
+        if settings.config.exists():  # it may name this store, and the backup's settings another one
+            files = [one for one in files if settings.state_dir / one[0] != settings.config]
         written = backup.write_files(settings.state_dir, files, overwrite=force)
         await target.store.delete(CLOSED_PATH)
     return backup.Copied(settings.state_dir, copy.count_specs(documents), written)

@@ -127,6 +127,26 @@ async def is_open(store: Store) -> bool:
     return True
 
 
+async def test_going_back_from_a_store_that_was_emptied_needs_force() -> None:
+    old, new = MemoryStore(), MemoryStore()
+    await copy.write_all(old, STATE)
+    await copy.move(end("old", old), end("new", new), lambda paths: {})
+    await copy.write_all(new, dict.fromkeys(STATE) | {"secret/key": b"the next leader's"})
+    with pytest.raises(RefusedError, match="old is not empty"):
+        await copy.move(end("new", new), end("old", old), lambda paths: {})
+    assert STATE.items() <= (await copy.documents_of(old)).items()
+
+
+def test_a_forced_restore_keeps_the_settings_that_name_the_store(state: Path, shared: Shared, tmp_path: Path) -> None:
+    sqlite_with(state / "skep.db")
+    (state / "skep.toml").write_text("history = 3")
+    assert skep("backup", tmp_path / "backup").code == 0
+    (state / "skep.toml").write_text(f'store = "{ETCD}"')
+    assert skep("restore", tmp_path / "backup", "--force").code == 0
+    assert STATE.items() <= shared.documents().items()
+    assert ETCD in (state / "skep.toml").read_text()
+
+
 @pytest.mark.parametrize("writes", range(1, 7))
 async def test_an_interrupted_copy_stays_closed_and_can_be_repeated(writes: int) -> None:
     budget = [100]

@@ -12,7 +12,7 @@ from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.ports import Store
 from skep.store.documents import CLOSED_PATH, Closed, decode, encode
-from skep.store.state_dir import PEERS_DOCUMENT
+from skep.store.state_dir import KEY_DOCUMENT, PEERS_DOCUMENT
 
 Documents = Mapping[str, bytes]
 
@@ -71,7 +71,9 @@ async def fill(target: End, documents: Documents, origin: str, *, force: bool = 
     """Replace the target's documents and verify them. The target stays closed until CLOSED_PATH is deleted."""
     there = await documents_of(target.store)
     closed = _closed(there.get(CLOSED_PATH))
-    is_obsolete = closed is not None and (not closed.moved_to or closed.moved_to == origin)
+    is_obsolete = closed is not None and (
+        not closed.moved_to or (closed.moved_to == origin and _continues(documents, there))
+    )
     if not (force or is_obsolete or all(path.startswith(_NO_STATE) for path in there)):
         raise RefusedError(f"the store {target.name} is not empty: use --force to replace its state")
     wanted = {**documents, CLOSED_PATH: encode(Closed(origin))}
@@ -81,6 +83,11 @@ async def fill(target: End, documents: Documents, origin: str, *, force: bool = 
     found = await target.reread()
     if wrong := sorted(path for path in found.keys() | wanted.keys() if found.get(path) != wanted.get(path)):
         raise UnavailableError(f"document {wrong[0]} in {target.name} differs from the original. Run the command again")
+
+
+def _continues(documents: Documents, earlier: Documents) -> bool:
+    """False if the store has been emptied since it got `earlier`. Its next leader has then created a new key."""
+    return earlier.get(KEY_DOCUMENT) in (None, documents.get(KEY_DOCUMENT))
 
 
 async def write_all(store: Store, changes: Mapping[str, bytes | None]) -> None:
