@@ -7,7 +7,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from starlette.types import Message
 
+from skep.api.gateway import Gateway
 from skep.assembly import HostEngine
 from skep.controller.election import POLL_S
 from skep.model.errors import NotFoundError
@@ -26,6 +28,20 @@ async def holds(condition: Callable[[], bool]) -> None:
     await until(read, True)
 
 
+async def readiness(gateway: Gateway) -> int:
+    sent: list[Message] = []
+
+    async def receive() -> Message:
+        return {"type": "http.request"}
+
+    async def send(message: Message) -> None:
+        sent.append(message)
+
+    scope = {"type": "http", "method": "GET", "path": "/readyz", "query_string": b"", "headers": [], "state": {}}
+    await gateway(scope, receive, send)
+    return int(sent[0]["status"])
+
+
 async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -39,7 +55,7 @@ async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
         await other.replace_lease(await other.refresh(), lease)
 
     await set_lease(Lease(1, b, 600))
-    running = asyncio.create_task(server.run())
+    running, gateway = asyncio.create_task(server.run()), Gateway(server, None)
     try:
         await holds(lambda: server.view().leader == "b")
         assert (server.view().role, server.holder_address(), server.front().is_ready()) == ("follower", "b:1", False)
@@ -48,6 +64,7 @@ async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
         await set_lease(Lease(2))
         await holds(lambda: server.front().is_ready())
         assert (server.view().role, server.view().term, await server.peer_secret() is None) == ("leader", 3, False)
+        assert await readiness(gateway) == 200
         led = weakref.ref(server.front())
         gc.freeze()  # as the daemon does with all that survives a full collection
 
@@ -58,9 +75,11 @@ async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
 
         await set_lease(Lease(9, b, 600))
         await holds(lambda: server.front() is not led())
+        assert await readiness(gateway) == 503
         await holds(lambda: gc.collect() >= 0 and led() is None)
     finally:
         gc.unfreeze()
+        await gateway.close()
         running.cancel()
         await asyncio.wait([running])
     assert running.cancelled()

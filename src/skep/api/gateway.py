@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import quote
 
+from fastapi.dependencies import models
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
@@ -97,6 +98,7 @@ class Gateway:
     def _api(self) -> ASGIApp:
         front = self._leadership.front()
         if self._built is None or self._built[0] is not front:
+            _forget_routes()
             self._built = front, create_api(front, self._web, self._leadership)
         return self._built[1]
 
@@ -275,3 +277,10 @@ async def _first(*ends: "asyncio.Event | asyncio.Future[Any]", timeout_s: float 
     finally:
         for wait in waits:
             wait.cancel()
+
+
+def _forget_routes() -> None:
+    """FastAPI caches the last 4,096 route functions, and each of them keeps its control plane in memory."""
+    for value in vars(models).values():
+        if hasattr(value, "cache_clear"):
+            value.cache_clear()
