@@ -4,6 +4,7 @@ The gateway sends bytes as base64, like msgspec, and 64-bit numbers as strings.
 """
 
 import asyncio
+import errno
 import io
 import os
 import ssl
@@ -78,6 +79,7 @@ class Gateway:
     def __init__(self, endpoints: Sequence[str], tls: Callable[[], ssl.SSLContext] | None) -> None:
         self._endpoints, self._tls = list(endpoints), tls
         self._session: aiohttp.ClientSession | None = None
+        self._has_responded = False
 
     async def ask_any(self, path: str, request: Request, kind: type[T]) -> T:
         """Send a read to one member after another, without cancelling the earlier ones. The first response wins."""
@@ -149,6 +151,7 @@ class Gateway:
                 if response.status != 200:
                     async with asyncio.timeout(silence_s):
                         raise _status_error(response.status, await response.content.read(TEXT_MAX))
+                self._has_responded = True
                 line = bytearray()
                 while True:
                     async with asyncio.timeout(silence_s):
@@ -163,7 +166,7 @@ class Gateway:
         except TimeoutError as error:
             raise UnavailableError(f"no response within {silence_s:g} s") from error
         except (aiohttp.ClientError, OSError) as error:
-            raise _connection_error(error, has_tls=self._tls is not None) from error
+            raise _connection_error(error, has_tls=self._tls is not None, has_responded=self._has_responded) from error
 
     def _connect(self) -> aiohttp.ClientSession:
         if self._session is None:
@@ -222,8 +225,11 @@ def _status_error(status: int, body: bytes) -> SkepError:
     return (RefusedError if is_refusal else UnavailableError)(f"HTTP {status}: {shortened(text, 300)}")
 
 
-def _connection_error(error: BaseException, *, has_tls: bool) -> SkepError:
-    """Only a failed handshake is a refusal: after it, a write may have arrived."""
+def _connection_error(error: BaseException, *, has_tls: bool, has_responded: bool) -> SkepError:
+    """Only a failed handshake is a refusal: after it, a write may have arrived.
+
+    etcd often just disconnects if the TLS settings differ. So does a load balancer whose members are down.
+    """
     causes = [error]
     while (cause := causes[-1].__cause__) is not None:
         causes.append(cause)
@@ -232,9 +238,11 @@ def _connection_error(error: BaseException, *, has_tls: bool) -> SkepError:
             return RefusedError(fault)
     if isinstance(error, aiohttp.ClientConnectorDNSError):
         return UnavailableError("its name cannot be resolved")
+    if type(error) is aiohttp.ClientConnectorError and error.errno and error.errno != errno.ECONNRESET:
+        return UnavailableError(os.strerror(error.errno).lower())
+    if has_responded:
+        return UnavailableError("it disconnected")
     if isinstance(error, aiohttp.ClientConnectorError):
-        if error.errno:
-            return UnavailableError(os.strerror(error.errno).lower())
         return UnavailableError("it disconnected during the TLS handshake: if it uses plain HTTP, omit --store-tls")
     hint = "the client certificate in --store-tls" if has_tls else "whether it needs --store-tls"
     return UnavailableError(f"it disconnected: if this lasts, check {hint}")
