@@ -102,9 +102,14 @@ def running_servers(
             server.start()
         try:
             yield servers
-        finally:
-            for server in servers:
-                print(f"--- {server.name}\n{server.last_words()}")
+        except Exception:
+            print_logs(servers)
+            raise
+
+
+def print_logs(servers: Sequence[Server]) -> None:
+    for server in servers:
+        print(f"--- {server.name}\n{server.last_words()}")
 
 
 def _kill(servers: Sequence[Server]) -> None:

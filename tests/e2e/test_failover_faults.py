@@ -18,7 +18,7 @@ from time import monotonic, sleep, time
 import pytest
 
 from skep.docker.node_image import build_example_image
-from tests.e2e.failover_servers import Server, etcd_route, leader_of, others, running_servers
+from tests.e2e.failover_servers import Server, etcd_route, leader_of, others, print_logs, running_servers
 from tests.e2e.lasting_faults import made_machines
 from tests.e2e.machine import UnixConnection, ask, docker
 from tests.e2e.proxied import IMAGE, workload
@@ -144,14 +144,15 @@ def whole(host_engine: HostEngine, node_image: str, tmp_path_factory: pytest.Tem
 
 
 @pytest.fixture
-def site(whole: Site) -> Site:
+def site(whole: Site) -> Iterator[Site]:
     """All processes run, whatever the previous test did."""
     whole.etcd.start()
     for server in whole.servers:
         if server.server is None:
             server.start()
     leader_of(whole.servers).await_converged()
-    return whole
+    yield whole
+    print_logs(whole.servers)
 
 
 def test_the_leading_server_is_killed(site: Site) -> None:
@@ -205,7 +206,8 @@ def test_the_whole_store_is_lost(site: Site) -> None:
             assert age_s > 0
             refused = server.call("workload", "scale", "idle-plain", "0")
             assert refused.returncode != 0
-            assert "connection refused" in refused.stderr
+            assert re.search("nothing was changed.* cannot use the store", refused.stderr)
+            assert "--store-tls" not in refused.stderr
         site.etcd.start()
 
 
