@@ -26,7 +26,7 @@ class Authority:
         issued.private_key_pem.write_to_path(str(folder / "key.pem"))
         issued.cert_chain_pems[0].write_to_path(str(folder / "cert.pem"))
         self._ca.cert_pem.write_to_path(str(folder / "ca.pem"))
-        return TlsFiles(*(str(folder / part) for part in ("ca.pem", "cert.pem", "key.pem")))
+        return TlsFiles(str(folder / "ca.pem"), str(folder / "cert.pem"), str(folder / "key.pem"))
 
     def server(self, *identities: str) -> ssl.SSLContext:
         """An engine's side with --tlsverify: it takes clients of this authority only."""

@@ -50,6 +50,11 @@ def fault_at(given: Mapping[str, Given], name: str, message: str) -> Fault:
     return Fault(message, one.place if one else name, one.file if one else "")
 
 
+def _expanded(path: str) -> Path:
+    """As in a shell, `~name` stays as it is if there is no such user. Path.expanduser would raise."""
+    return Path(os.path.expanduser(path))  # noqa: PTH111
+
+
 # --- Clusters
 
 T = TypeVar("T")
@@ -94,7 +99,7 @@ def read_clusters(sources: ClusterSources) -> Clusters:
     endpoints = {name: read for name, one in named.items() if (read := _checked(name, one, faults)) is not None}
     folders = _values_by_name(sources.tls, "NAME=DIRECTORY", faults)
     files = _files_of_tables(tables, faults) | {
-        name: _Read(_in_folder(Path(one.value).expanduser().absolute(), one.given, faults), one.given)
+        name: _Read(_in_folder(_expanded(one.value).absolute(), one.given, faults), one.given)
         for name, one in folders.items()
     }
     clusters = tuple(StaticCluster(name, one.value) for name, one in endpoints.items())
@@ -213,7 +218,7 @@ def _of_table(one: _Read[Mapping[str, object]], faults: list[Fault]) -> TlsFiles
             value = one.value[key]
             given = Given(value, f"{one.given.place}.{key}", one.given.file)
             if isinstance(value, str) and value:
-                paths[key] = (folder / Path(value).expanduser(), given)
+                paths[key] = (folder / _expanded(value), given)
             else:
                 faults.append(given.fault("must be a path in quotes"))
     if "cert_path" not in paths:
@@ -297,7 +302,7 @@ def tls_paths(given: Mapping[str, Given]) -> dict[str, str]:
 def _absolute(given: Given | None) -> str:
     if given is None or not isinstance(given.value, str) or not given.value:
         return ""
-    return str((Path(given.file).parent / Path(given.value).expanduser()).absolute())
+    return str((Path(given.file).parent / _expanded(given.value)).absolute())
 
 
 def listening_faults(given: Mapping[str, Given], values: Mapping[str, Value]) -> Iterator[Fault]:
@@ -429,7 +434,7 @@ def _words(row: Setting, flags: Flags, env: Mapping[str, str]) -> list[Given]:
 
 
 def _path(given: Given | None) -> Path | None:
-    return Path(given.value).expanduser().absolute() if given and isinstance(given.value, str) and given.value else None
+    return _expanded(given.value).absolute() if given and isinstance(given.value, str) and given.value else None
 
 
 def _from_env(env: Mapping[str, str]) -> dict[str, Given]:
