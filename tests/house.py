@@ -54,7 +54,7 @@ PURE = frozenset({"model", "durations", "planner", "infrakit.codec", "infrakit.r
 CLIENTS = _LIGHT | {"cli", "infrakit.cli"}
 """Layers that must start fast. At import time they use only the standard library and Click."""
 MAY_IMPORT_LATE = {
-    "skep.cli.server": frozenset({"daemon", "settings", "specs"}),
+    "skep.cli.server": frozenset({"daemon", "stores", "settings", "specs"}),
     "skep.cli.stack_deploy": frozenset({"model.spec", "specs.stack", "docker.registry_auth"}),
     "skep.cli.certs": frozenset({"certificates"}),
     "skep.cli.plugins": frozenset({"infrakit.cli"}),

@@ -20,6 +20,7 @@ def settings(directory: Path, text: str) -> Settings:
     [
         ("", "{}/skep.db"),
         ("data/x.db", "{}/data/x.db"),
+        ("data/", "{}/data/skep.db"),
         ("etcd://a", "etcd://a:2379/skep"),
         ("etcd://a:1,etcd://b,[::1]/team/staging/", "etcd://a:1,b:2379,[::1]:2379/team/staging"),
         ("swarm://prod", "swarm://prod"),
@@ -33,6 +34,9 @@ def test_each_form_of_a_store_is_read(tmp_path: Path, given: str, shown: str) ->
     ("name", "value", "error"),
     [
         ("store", '"etcd:a"', "must be a file, etcd://"),
+        ("store", '"etcd//a"', "must be a file, etcd://"),
+        ("store", '"10.0.0.1:2379"', "did you mean etcd://10.0.0.1:2379?"),
+        ("advertise", '"0.0.0.0"', "an address that the other servers can connect to"),
         ("store", '"redis://a"', "must be a file, etcd://"),
         ("store", '"swarm://"', "must be a file, etcd://"),
         ("store", '"swarm://other"', "there is no cluster other"),

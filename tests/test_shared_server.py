@@ -12,13 +12,18 @@ from starlette.types import Message
 from skep.api.gateway import Gateway
 from skep.assembly import HostEngine
 from skep.controller.election import POLL_S
-from skep.model.errors import NotFoundError
+from skep.daemon import tear_down
+from skep.model.errors import NotFoundError, RefusedError
 from skep.model.leadership import Candidate, Lease
 from skep.settings import load
 from skep.shared_server import SharedServer
 from skep.store.replicated import ReplicatedStore
+from skep.store.sqlite import SqliteStore
+from skep.store_commands import back_up
+from skep.stores import close_local_store
 from tests.conditions import until
 from tests.fakes.store_driver import FakeReplicas
+from tests.log_lines import capture_logs
 
 
 async def holds(condition: Callable[[], bool]) -> None:
@@ -83,3 +88,44 @@ async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
         running.cancel()
         await asyncio.wait([running])
     assert running.cancelled()
+
+
+def joined(folder: Path, replicas: FakeReplicas, **flags: str) -> SharedServer:
+    settings = load({"state_dir": str(folder), "store": "etcd://127.0.0.1", **flags}, {})
+    folder.mkdir()
+    no_engine = HostEngine("", error=NotFoundError("no engine"))
+    return SharedServer(
+        settings, ReplicatedStore(replicas.driver()), no_engine, Candidate(folder.name, "", folder.name)
+    )
+
+
+async def test_another_controller_name_is_refused_and_other_clusters_are_reported(tmp_path: Path) -> None:
+    replicas = FakeReplicas()
+    leader = joined(tmp_path / "a", replicas)
+    running = [asyncio.create_task(leader.run())]
+    try:
+        await holds(lambda: leader.front().is_ready())
+        with pytest.RaisesGroup(pytest.RaisesExc(RefusedError, match="start it with --controller skep")):
+            await joined(tmp_path / "b", replicas, controller="other").run()
+        with capture_logs() as lines:
+            running.append(asyncio.create_task(joined(tmp_path / "c", replicas, clusters="lab=unix:///x").run()))
+            await holds(lambda: any(line.get("only_on_one") == "lab" for line in lines))
+    finally:
+        for task in running:
+            task.cancel()
+        await asyncio.wait(running)
+
+
+async def test_a_shared_servers_directory_refuses_commands_without_its_store(tmp_path: Path) -> None:
+    await close_local_store(load({"state_dir": str(tmp_path), "store": "etcd://127.0.0.1"}, {}))
+    for command in (tear_down, lambda settings: back_up(settings, tmp_path.with_suffix(".backup"))):
+        with pytest.raises(RefusedError, match=r"etcd://127\.0\.0\.1:2379/skep"):
+            await asyncio.to_thread(command, load({"state_dir": str(tmp_path)}, {}))
+
+
+async def test_a_shared_server_does_not_abandon_the_objects_of_its_directory(tmp_path: Path) -> None:
+    local = SqliteStore(tmp_path / "skep.db")
+    await local.put("spec/workload/web", b"{}")
+    await local.close()
+    with pytest.raises(RefusedError, match="skep store copy"):
+        await close_local_store(load({"state_dir": str(tmp_path), "store": "etcd://127.0.0.1"}, {}))

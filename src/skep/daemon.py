@@ -33,10 +33,10 @@ from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
 from skep.ports import Engine, Engines, no_fence
 from skep.settings import Settings
-from skep.store.documents import require_open
+from skep.store.documents import SERVERS_PATH, require_open
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets
-from skep.stores import lock_state_dir, open_sqlite
+from skep.stores import close_local_store, lock_state_dir, open_sqlite
 
 DISPLACED_LOOK_S = 1.0
 """How often to check that the state directory still exists. The check is local and cheap."""
@@ -90,6 +90,7 @@ async def _serve(settings: Settings, state_dir_with: str) -> bool:
             store = open_sqlite(settings, stack, state_dir_with)
             is_displaced = await _serve_alone(settings, stack, store, certificates, stop)
         else:
+            await close_local_store(settings, state_dir_with)
             lock_state_dir(settings, stack, state_dir_with)
             await _serve_shared(settings, stack, certificates, stop)
     log.info("stopped")
@@ -104,6 +105,8 @@ async def _serve_alone(
     stop: asyncio.Event,
 ) -> bool:
     await require_open(store)
+    if await store.get(SERVERS_PATH):  # a single server may change its settings
+        await store.delete(SERVERS_PATH)
     host = await check_host(settings)
     secrets = await StoredSecrets.of(store, settings.state_dir / KEY_FILE)
     daemon = assemble(settings, stack, host, StoreAccess(store, secrets))

@@ -15,13 +15,13 @@ from skep.clock import BootClock
 from skep.controller.election import POLL_S, Election
 from skep.controller.term import Term, TermStore
 from skep.logs import log
-from skep.model.errors import SkepError, UnavailableError
+from skep.model.errors import RefusedError, SkepError, UnavailableError
 from skep.model.leadership import Candidate, Host, LeaderView
-from skep.ports import Secrets, SharedStore
+from skep.ports import Secrets, SharedStore, Store
 from skep.settings import Settings
 from skep.settings.store import with_port
 from skep.specs.endpoints import listen_address
-from skep.store.documents import require_open
+from skep.store.documents import SERVERS_PATH, ServerSettings, decode, encode, require_open
 from skep.store.state_dir import KEY_BYTES, KEY_DOCUMENT, KEY_FILE, PEERS_DOCUMENT, StoredSecrets, host_id
 from skep.stores import open_shared
 
@@ -47,6 +47,8 @@ class SharedServer:
         with suppress(UnavailableError, TimeoutError):
             async with asyncio.timeout(FIRST_CONTACT_S):
                 await store.refresh()
+            await require_open(store)
+            await _other_clusters(settings, store)
         me = Candidate(settings.server_name, await asyncio.to_thread(advertised, settings), secrets.token_hex(8))
         log.info("sharing the store", store=str(settings.store), server=me.name, advertise=me.address)
         server = cls(settings, store, engine, me)
@@ -98,6 +100,8 @@ class SharedServer:
         """Starts afresh from the store, exactly as after a restart."""
         store = TermStore(self._store, term)
         await require_open(store)
+        await _other_clusters(self._settings, store)
+        await store.put(SERVERS_PATH, encode(_agreed(self._settings)))
         if await self.peer_secret() is None:
             await store.put(PEERS_DOCUMENT, secrets.token_bytes(KEY_BYTES), version=0)
         keyed = await StoredSecrets.of(store, self._settings.state_dir / KEY_FILE)
@@ -108,8 +112,12 @@ class SharedServer:
 
     async def _follow(self) -> Never:
         """Rebuilds a follower's control plane whenever a leader comes or goes, so that it starts from current data."""
-        election, shown = self._election, None
+        election, shown, checked = self._election, None, None
         while True:
+            if checked != (agreed := await self._stored(SERVERS_PATH)):
+                checked = agreed
+                if differing := await _other_clusters(self._settings, self._store):
+                    log.warning("this server and the leader have different clusters", only_on_one=", ".join(differing))
             now = (election.lease.term, election.leader(), await self._stored(KEY_DOCUMENT))
             if now != shown and self._is_follower():
                 with suppress(SkepError):  # the store is not loaded yet
@@ -154,6 +162,25 @@ class SharedServer:
         except UnavailableError:
             return None
         return stored.value if stored else None
+
+
+def _agreed(settings: Settings) -> ServerSettings:
+    return ServerSettings(settings.controller, tuple(sorted(one.name for one in settings.clusters)))
+
+
+async def _other_clusters(settings: Settings, store: Store) -> list[str]:
+    """The clusters that only this server or only the last leader has. They may differ while a new one is rolled out.
+
+    Raises RefusedError for another controller name, under which this server would create everything a second time.
+    """
+    stored, own = await store.get(SERVERS_PATH), _agreed(settings)
+    others = decode(ServerSettings, stored.value) if stored else own
+    if others.controller != own.controller:
+        raise RefusedError(
+            f"the store {settings.store} belongs to the controller {others.controller}, but this server's is "
+            f"{own.controller}: start it with --controller {others.controller}, or give it another store"
+        )
+    return sorted(set(own.clusters) ^ set(others.clusters))
 
 
 def _unknown_secrets() -> Secrets:

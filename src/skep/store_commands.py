@@ -110,7 +110,7 @@ def copy_store(settings: Settings, source: str, target: str, *, force: bool = Fa
 
 
 def _located(settings: Settings, text: str, argument: str) -> Settings:
-    """The settings with another store. A directory stands for its SQLite file."""
+    """The settings with another store."""
     try:
         location = store_location(text)
     except ValueError as error:
@@ -118,8 +118,6 @@ def _located(settings: Settings, text: str, argument: str) -> Settings:
     if location.kind == "swarm" and location.name not in (one.name for one in settings.clusters):
         message = f"there is no cluster {location.name}: add --cluster {location.name}=unix:///var/run/docker.sock"
         raise InvalidError([Fault(message, argument)])
-    if location.kind == "sqlite" and (text.endswith("/") or Path(location.name).is_dir()):
-        location = replace(location, name=str(Path(location.name, backup.STORE)))
     return replace(settings, store=location)
 
 

@@ -2,6 +2,7 @@
 
 # Only a server with a shared store needs its driver.
 # ruff: noqa: PLC0415
+import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -12,8 +13,9 @@ from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, UnavailableError
 from skep.ports import SharedStore
 from skep.settings import Settings
+from skep.store.documents import CLOSED_PATH, Closed, encode
 from skep.store.sqlite import SqliteStore
-from skep.store.state_dir import StateLock, make_private
+from skep.store.state_dir import KEY_DOCUMENT, StateLock, make_private
 
 if TYPE_CHECKING:
     from skep.store.replicated import StoreDriver
@@ -40,6 +42,26 @@ def lock_state_dir(settings: Settings, stack: AsyncExitStack, state_dir_with: st
         raise UnavailableError(f"cannot use the state directory {settings.state_dir}: {error.strerror}") from error
 
 
+async def close_local_store(settings: Settings, state_dir_with: str = "--state-dir") -> None:
+    """Mark the state directory's own store as moved, so that a command without `--store` does not act on it.
+
+    Raises RefusedError if that store still manages objects.
+    """
+    folder, shared = settings.state_dir, str(settings.store)
+    local = SqliteStore(folder / "skep.db", state_dir_with)
+    try:
+        if not await local.list("spec/"):
+            await local.put(CLOSED_PATH, encode(Closed(moved_to=shared)))
+            await local.delete(KEY_DOCUMENT)  # a copy back into this directory must not mistake it for other state
+        elif not await local.get(CLOSED_PATH):
+            raise RefusedError(
+                f"{folder} has a store of its own, whose objects nobody would manage. Move them with `skep store copy "
+                f"{folder} {shared}`, or choose another state directory with {state_dir_with}"
+            )
+    finally:
+        await local.close()
+
+
 def open_shared(settings: Settings, stack: AsyncExitStack) -> SharedStore:
     """Does not connect yet. Raises RefusedError if the key or the TLS files are unusable."""
     from skep.store.replicated import ReplicatedStore
@@ -47,6 +69,16 @@ def open_shared(settings: Settings, stack: AsyncExitStack) -> SharedStore:
     store = ReplicatedStore(_etcd(settings) if settings.store.kind == "etcd" else _swarm(settings, stack))
     stack.push_async_callback(store.close)
     return store
+
+
+def check_shared(settings: Settings) -> None:
+    """Raises the errors of `open_shared`, and connects to nothing."""
+
+    async def check() -> None:
+        async with AsyncExitStack() as stack:
+            open_shared(settings, stack)
+
+    asyncio.run(check())
 
 
 def _etcd(settings: Settings) -> "StoreDriver[Any]":

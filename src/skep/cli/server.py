@@ -94,6 +94,8 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
     """
     faults: list[str] = []
     settings = _collect_errors(lambda: settings_of(flags), faults)
+    if settings and settings.store.kind != "sqlite":
+        _collect_errors(lambda: _check_store(settings), faults)
     keys, asked = _checked_specs(names, stack, str(settings.socket) if settings else socket_path(None, None), faults)
     if faults:
         raise Failure("\n".join(([f"{len(faults)} errors:"] if len(faults) > 1 else []) + faults))
@@ -106,6 +108,12 @@ def check(names: tuple[str, ...], stack: str | None, form: str, **flags: Flag) -
     emit(
         found, form, lambda: _lines(rows if form == "wide" else [row for row in rows if row[2] != DEFAULT], keys, asked)
     )
+
+
+def _check_store(settings: Any) -> None:
+    from skep.stores import check_shared  # noqa: PLC0415 - slow to import
+
+    check_shared(settings)
 
 
 def _collect_errors(act: Callable[[], Any], faults: list[str]) -> Any:
@@ -227,12 +235,18 @@ def systemd_unit(**flags: Flag) -> None:
 
     with ServerErrors():
         settings = settings_of(flags)
+        if settings.store.kind != "sqlite":
+            _check_store(settings)
     words = [str(Path(sys.argv[0]).absolute()), "serve"]
     values = given(flags)
     for setting in SETTINGS:
         value = values.get(setting.name, ())
         for one in value if isinstance(value, tuple) else (value,):
-            words += [setting.flag, _absolute(one, setting.unit)]
+            is_resolved = setting.name in ("store", "store_tls")
+            words += [
+                setting.flag,
+                str(getattr(settings, setting.name)) if is_resolved else _absolute(one, setting.unit),
+            ]
     own = {row.env: row.flag for row in SETTINGS if row.name not in values}
     instead = own | ({} if settings.engine else dict.fromkeys(ENGINE_VARIABLES, "--engine"))
     instead |= {name: f"the line Environment={name}=…" for name in FLAGLESS_VARIABLES}
@@ -248,7 +262,7 @@ def _absolute(word: str, unit: str) -> str:
     before, _, path = ("", "", word) if unit == "path" else word.partition("=")
     if not path or unit not in {"path", "NAME=DIRECTORY"}:
         return word
-    whole = Path(path).expanduser().absolute()
+    whole = Path(os.path.expanduser(path)).absolute()  # noqa: PTH111 - accepts unknown users
     return f"{before}={whole}" if before else str(whole)
 
 

@@ -170,7 +170,13 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         "path",
         "File with the key that encrypts a store in a Swarm: at least 32 random bytes.",
     ),
-    _setting("server_name", "", "name", "This server's name among those that share a store.", shown="the host name"),
+    _setting(
+        "server_name",
+        "",
+        "name",
+        "This server's name among those that share a store.",
+        shown="the host name, and a non-default port of peer_listen",
+    ),
     _setting(
         "peer_listen",
         f":{PEER_PORT}",

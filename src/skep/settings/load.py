@@ -360,8 +360,8 @@ def store_values(
     if message := address_fault(str(values["peer_listen"]), listen_address):
         faults.append(fault_at(given, "peer_listen", message))
     try:
-        if values["advertise"]:
-            with_port(str(values["advertise"]), PEER_PORT)
+        if values["advertise"] and with_port(str(values["advertise"]), PEER_PORT).startswith(("0.0.0.0:", "[::]:")):
+            raise ValueError("must be an address that the other servers can connect to")
     except ValueError as error:
         faults.append(fault_at(given, "advertise", str(error)))
     if not str(values["server_name"]).isascii() or not str(values["server_name"]).isprintable():
@@ -372,8 +372,14 @@ def store_values(
         "store": store,
         "store_tls": folder,
         "store_key": _absolute(given.get("store_key")) or values["store_key"],
-        "server_name": values["server_name"] or os.uname().nodename,
+        "server_name": values["server_name"] or _server_name(str(values["peer_listen"])),
     }
+
+
+def _server_name(peer_listen: str) -> str:
+    """Servers on one host differ in their port."""
+    port = peer_listen.rpartition(":")[2]
+    return os.uname().nodename + ("" if port == str(PEER_PORT) else f":{port}")
 
 
 # --- Loading

@@ -1,5 +1,6 @@
 """Parses the location of a store."""
 
+import os
 import re
 from pathlib import Path
 from typing import Literal
@@ -32,12 +33,7 @@ def store_location(text: str, folder: Path = Path()) -> StoreLocation:
     """A relative path starts at `folder`. Raises ValueError, whose message never repeats a password."""
     scheme, is_url, rest = text.partition("://")
     if not is_url:
-        if re.match(r"(etcd|swarm):", text):
-            raise ValueError(_FORMS)
-        try:
-            return StoreLocation("sqlite", str((folder / Path(text).expanduser()).absolute()))
-        except RuntimeError as error:
-            raise ValueError(f"there is no home directory {Path(text).parts[0]}") from error
+        return StoreLocation("sqlite", str(_file(text, folder)))
     if "@" in rest:
         raise ValueError("must not contain a user or password: for etcd, use client certificates with store_tls")
     if scheme == "swarm" and rest:
@@ -49,6 +45,19 @@ def store_location(text: str, folder: Path = Path()) -> StoreLocation:
     if not _PREFIX.fullmatch(prefix):
         raise ValueError(f'the prefix "{prefix}" may contain only letters, digits, "-", "_", "." and "/"')
     return StoreLocation("etcd", prefix, tuple(with_port(host, ETCD_PORT) for host in hosts.split(",")))
+
+
+def _file(text: str, folder: Path) -> Path:
+    """A directory stands for its skep.db."""
+    if re.match(r"(etcd|swarm)(:|//)", text):
+        raise ValueError(_FORMS)
+    if re.match(r"[^/@]+:\d+([,/]|$)", text):
+        raise ValueError(f"{_FORMS}; did you mean etcd://{text}?")
+    try:
+        path = (folder / Path(text).expanduser()).absolute()
+    except RuntimeError as error:
+        raise ValueError(f"there is no home directory {Path(text).parts[0]}") from error
+    return path / "skep.db" if text.endswith("/") or os.path.isdir(path) else path  # noqa: PTH112 - never raises
 
 
 def with_port(address: str, default: int) -> str:

@@ -18,7 +18,7 @@ Documents = Mapping[str, bytes]
 
 WRITTEN_AT_ONCE = 1000
 
-_NO_STATE = ("secret/", "event/", "overview/")
+_NO_STATE = ("secret/", "event/", "overview/", "servers/")
 """Any server writes these documents. A store that has no others counts as empty."""
 
 
@@ -55,8 +55,8 @@ async def move(
     Raises RefusedError and changes nothing if the source is closed or the target is in the way, unless `force` is set.
     """
     documents = await documents_of(source.store)
-    require_state(source.name, documents)
     closed = _closed(documents.pop(CLOSED_PATH, None))
+    require_state(source.name, documents)
     is_repeated = closed == Closed(moved_to=target.name) and _closed(await _mark(target)) == Closed(source.name)
     if closed and not (is_repeated or (closed.moved_to and force)):
         raise RefusedError(f"cannot copy {source.name}: {closed.why}")

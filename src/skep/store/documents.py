@@ -179,6 +179,17 @@ def cluster_path(name: str) -> str:
     return f"cluster/{name}"
 
 
+SERVERS_PATH = "servers/settings"
+
+
+@dataclass(frozen=True, slots=True)
+class ServerSettings:
+    """The settings on which the servers of a shared store must agree, as its last leader had them."""
+
+    controller: str
+    clusters: tuple[str, ...]
+
+
 PROBLEMS_PATH = "overview/problems"
 
 
@@ -227,7 +238,14 @@ def event_path(seq: int) -> str:
 
 
 def encode(
-    document: SpecDocument | AdoptedContainers | ClusterState | Event | ReportedProblems | Home | Closed,
+    document: SpecDocument
+    | AdoptedContainers
+    | ClusterState
+    | Event
+    | ReportedProblems
+    | ServerSettings
+    | Home
+    | Closed,
 ) -> bytes:
     """The bytes that `decode` reads."""
     return _encode(document)
