@@ -206,6 +206,14 @@ async def test_the_store_fences_a_leader_whose_clock_stood_still(club: Club) -> 
 
 
 @simulated
+async def test_a_write_that_the_store_fails_has_an_unknown_outcome(club: Club) -> None:
+    store = ReplicatedStore(club.replicas.driver())
+    await store.close()
+    with pytest.raises(UnavailableError, match=r"outcome is unknown: the store is closed\. .* `skep status`"):
+        await TermStore(store, Term(1, DriftingClock(), LEASE_S)).put("key", b"value")
+
+
+@simulated
 async def test_a_late_renewal_does_not_revive_a_term(club: Club) -> None:
     clock = DriftingClock()
     term = Term(1, clock, 1.0)

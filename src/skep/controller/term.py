@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from skep.model.errors import StaleTermError
+from skep.model.errors import StaleTermError, UnavailableError
 from skep.ports import Clock, Store, Versioned
 
 
@@ -73,3 +73,8 @@ class TermStore:
         except StaleTermError:
             self._term.end("another server has taken over")
             raise
+        except UnavailableError as error:
+            raise UnavailableError(
+                f"the store failed during a write, so the outcome is unknown: {str(error).rstrip('.')}. When "
+                "`skep leader` shows a leader and no error, check with `skep status` before you repeat a change"
+            ) from error
