@@ -76,7 +76,7 @@ AFTER_FAILURE = "Apply a corrected spec, or run `skep {kind} rollback {name}`. T
 
 
 class State:
-    """A state from a fixed list, and its explanation. Ready has a detail after a rollback, or if Images lacks one."""
+    """A state from a fixed list, and its explanation. Ready has a detail for a rollback, a hold or a missing image."""
 
     __slots__ = ("detail", "word")
 
@@ -100,8 +100,8 @@ def state_of(view: View) -> State:
         detail = next(failures, f"generation {view['generation']} is not reconciled yet")
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
-        missing = (plain(c["message"]) for c in view["conditions"] if c["type"] == "ImageMissing")
-        return State("Ready", next(missing, rollback_detail(view)))
+        remarks = (c for c in view["conditions"] if c["type"] == "ImageMissing" or c["reason"] == "Held")
+        return State("Ready", next((plain(c["message"]) for c in remarks), rollback_detail(view)))
     found = {condition["type"]: condition for condition in view["conditions"]}
     for kind, status, word in PROBLEM_STATES:
         condition = found.get(kind)

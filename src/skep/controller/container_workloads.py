@@ -88,6 +88,7 @@ class ContainerBackend:
         workload = replace(workload, settled=settled, entries=record.ledger.entries, completed=record.ledger.completed)
         # Hash the original image reference, so that replacements get the same fingerprint as existing containers.
         as_made = self._fingerprint(followed, record.settled_image) if followed else ""
+        is_blocked = bool(refusal)
         refusal = refusal or self._choices(sight).refusal(spec) or _nowhere(workload, sight)
         listings = self._listings_of(document, record, sight)
         actuator = ContainerActuator(workload, self._book, listings, self._adoptions)
@@ -96,7 +97,8 @@ class ContainerBackend:
         )
         if document.removed:
             return Resolved(desired, record, actuator, sight.name)
-        desired = replace(desired, hold=refusal or unfixed, refused=self._choices(sight).is_refused_for_good(spec))
+        is_refused = self._choices(sight).is_refused_for_good(spec)
+        desired = replace(desired, hold=refusal or unfixed, refused=is_refused, blocked=is_blocked)
         return Resolved(desired, record, actuator, sight.name, refusal=refusal)
 
     async def forget(self, key: Key) -> None:

@@ -406,7 +406,7 @@ class ControlPlane:
         for change in changes:
             if self._records is not None and change.change != "unchanged":
                 await self._records.mend(Key.parse(change.key))
-        return tuple([await self._homes.noted(change) for change in changes])
+        return tuple([await self._noted(change) for change in changes])
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make, without storing anything."""
@@ -518,7 +518,16 @@ class ControlPlane:
         self, key: Key, count: int, who: str, why: str = "", if_generation: int | None = None
     ) -> ChangeView:
         await self._refuse_scaling_if_taken_over(key)
-        return await self._homes.noted(await self._commands.scale(key, count, who, why, if_generation))
+        return await self._noted(await self._commands.scale(key, count, who, why, if_generation))
+
+    async def _noted(self, change: ChangeView) -> ChangeView:
+        """Add where a group lives, or why a workload is on hold. Such a workload gets no new containers."""
+        key = Key.parse(change.key)
+        seen = self._seen(key) if change.change == "configured" else None
+        if seen is None or not seen.desired.blocked:
+            return await self._homes.noted(change)
+        effects = tuple(one for one in change.effects if one.effect == "remove")
+        return replace(change, effects=effects, notes=(f"on hold: {seen.desired.hold}",))
 
     async def _refuse_scaling_if_taken_over(self, key: Key) -> None:
         document = await self._catalog.get(key)

@@ -212,6 +212,7 @@ class Desired:
     role, formed: the quorum rules apply to MANAGER groups whose cluster exists.
     removed: the object is deleted.
     hold: the reason why nothing may be created now, if any. With `refused`, only a new spec ends it.
+    blocked: only a user can end the hold, so it is reported even while no member is missing.
     hold_removal: the reason why the deletion waits, such as managers that still have workers.
     drains_max: most healthy members drained at once, across all groups of a Swarm; 0 is no limit (N15).
     hold_drain: the reason why no drain may start: another group is draining.
@@ -247,6 +248,7 @@ class Desired:
     formed: bool = True
     hold: str = ""
     refused: bool = False
+    blocked: bool = False
     hold_removal: str = ""
     drains_max: int = 0
     hold_drain: str = ""

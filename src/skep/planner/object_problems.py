@@ -240,6 +240,8 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
     view = facts.view
     if view.stack and "DeployedElsewhere" in stated:
         return ""  # the stack reports it once for all services
+    if view.converged and facts.blocked and "Held" in stated:
+        return "Held"
     if view.converged:
         return "CrashLooping" if "CrashLooping" in stated and not facts.stable else ""
     reasons = set(stated)

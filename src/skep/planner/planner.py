@@ -39,6 +39,8 @@ def plan(desired: Desired, observed: Observed, ledger: Ledger, now_s: float) -> 
     draft = Draft(census, now_s)
     for step in _steps(desired):
         step(draft)
+    if desired.blocked:
+        draft.note_hold()
     return Plan(desired.key, desired.generation, tuple(draft.actions), draft.notes, after_s(draft))
 
 

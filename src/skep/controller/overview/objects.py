@@ -121,12 +121,16 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         retry_s=wall_time_s(min(retries, default=0.0), now),
         deadline=_deadline(state, now),
         blocked=(is_homeless and (seen is not None or document.key.kind is Kind.STACK))
-        or bool(seen and (seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator))),
+        or bool(seen and _awaits_user(seen)),
         stable=bool(seen and all(m.well_s + unchanged_s >= LASTING_MAX_S for m in seen.observed.members if m.healthy)),
         can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
         scaling=is_scaling(state),
         release=undoable_release(state) if is_crashing else None,
     )
+
+
+def _awaits_user(seen: LastReconcile) -> bool:
+    return seen.desired.blocked or seen.differs_from_backup or isinstance(seen.actuator, NowhereActuator)
 
 
 def _deadline(state: ObjectState, now: Now) -> Step:
