@@ -85,6 +85,9 @@ class SharedServer:
         holder = self._election.lease.holder
         return "" if holder is None or holder == self._election.me else holder.address
 
+    def renewals(self) -> int:
+        return self._election.lease.renewals
+
     async def peer_secret(self) -> bytes | None:
         return await self._stored(PEERS_DOCUMENT)
 

@@ -40,7 +40,7 @@ class Server:
         self.secret: bytes | None = SECRET
         self.arrived: list[str] = []
         self.forwarded: list[str] = []
-        self.running = 0
+        self.running = self.renewed = 0
         self.stop = asyncio.Event()
         self.gateway = Gateway(self, None, waits)
         self.peers = PeerServer("127.0.0.1:0", self.app, self)
@@ -69,6 +69,9 @@ class Server:
 
     def holder_address(self) -> str:
         return self.holder
+
+    def renewals(self) -> int:
+        return self.renewed
 
     async def peer_secret(self) -> bytes | None:
         return self.secret

@@ -14,7 +14,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from skep.api import leader_watch
+from skep.api import leader_routes, leader_watch
 from skep.api.gateway import Waits
 from skep.api.peer_keys import PeerKeys
 from skep.api.server import BODY_BYTES_MAX
@@ -122,7 +122,7 @@ async def test_routes_about_the_server_stay_local(a: Server, b: Server) -> None:
     assert b"\nskep_leader 0.0\n" in answers["/metrics"].body
     assert b"skep_members" not in answers["/metrics"].body
     assert "turned off" in (await b.ask("POST", "/v1/web/link", {"role": "admin"})).json()["error"]
-    assert a.forwarded == []
+    assert set(a.forwarded) <= {"/v1/leader"}  # the probe
 
 
 async def test_specs_come_from_the_store_after_a_refresh(a: Server, b: Server) -> None:
@@ -288,6 +288,72 @@ async def test_take_responds_when_the_server_leads(a: Server, b: Server) -> None
     assert (await a.ask("POST", "/v1/leader/take")).json()["error"] == "no member responds"
 
 
+# --- A leader with a wrong address
+
+
+@pytest.fixture
+def refusing() -> Iterator[socket.socket]:
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield bound
+
+
+async def renewing(server: Server, until: "asyncio.Future[Any]") -> None:
+    while not until.done():
+        server.renewed += 1
+        await asyncio.wait([until], timeout=0.02)
+
+
+@pytest.mark.parametrize("fault", ["connection refused", "it does not respond", "the server there does not lead"])
+async def test_a_follower_does_not_wait_for_a_live_leader_that_it_cannot_reach(
+    tmp_path: Path, refusing: socket.socket, frozen: socket.socket, fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    is_silent = fault == "it does not respond"
+    monkeypatch.setattr(leader_routes, "PROBE_S", 0.05 if is_silent else DEADLINE_S)
+    async with serving("c", tmp_path, replace(PATIENT, probe_s=0.05) if is_silent else PATIENT) as c:
+        c.leader, c.holder = "a", c.address if "lead" in fault else address_of(frozen if is_silent else refusing)
+        asked = asyncio.gather(c.ask("POST", SCALE, {"count": 7}), c.ask("GET", WEB))
+        await renewing(c, asked)
+        change, read = await asked
+        assert (
+            f"nothing was changed: server c cannot reach the leader a at {c.holder}: {fault}" in change.json()["error"]
+        )
+        assert (read.headers["skep-stale"], read.headers["skep-leader"]) == ("0", "a")
+        assert (await c.ask("GET", "/v1/leader")).json()["leaderError"] == fault
+
+
+async def test_a_starting_leader_is_waited_for_while_it_renews(
+    a: Server, b: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(leader_routes, "PROBE_S", DEADLINE_S)
+    a.plane.ready = False
+    change = asyncio.create_task(b.ask("POST", SCALE, {"count": 7}))
+    await renewing(b, asyncio.create_task(seen(lambda: len(a.forwarded) > 4 or change.done())))
+    a.plane.ready = True
+    assert ((await change).status, (await b.ask("GET", "/v1/leader")).json()["leaderError"]) == (200, "")
+
+
+async def test_only_fresh_renewals_after_a_failure_prove_a_leader_alive(
+    b: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr(leader_watch, "time", clock)
+    watch = leader_watch.LeaderWatch(b)
+
+    def renew() -> bool:
+        b.renewed += 1
+        return watch.is_cut_off()
+
+    assert [renew(), renew()] == [False, False]
+    watch.note_contact(is_reached=False)
+    assert [renew(), renew()] == [False, True]
+    clock.monotonic = lambda: leader_watch.RENEWED_S  # the leader has crashed
+    assert [watch.is_cut_off(), renew()] == [False, True]
+    b.term += 1
+    assert not renew()
+    await watch.close()
+
+
 # --- Without a leader
 
 
@@ -316,7 +382,7 @@ async def test_the_state_managers_status_reports_no_counts_that_nobody_took(tmp_
     async with serving("c", tmp_path, replace(PATIENT, read_s=0)) as c:
         c.plane.script.extend([(replace(WORKLOAD, current=0, observed_age_s=-1),)] * 2)
         answer = await c.ask("GET", "/status")
-        assert answer.json()["error"] == "no server leads, and this one has not counted the containers"
+        assert answer.json()["error"] == "this server reaches no leader, and has not counted the containers"
 
 
 async def test_the_first_status_of_a_term_waits_for_observations(a: Server) -> None:

@@ -8,6 +8,7 @@ import asyncio
 import os
 import ssl
 import string
+from collections.abc import Container
 from contextlib import suppress
 from io import BytesIO
 from typing import Any
@@ -17,7 +18,7 @@ import aiohttp
 from starlette.types import Message, Receive, Scope, Send
 from yarl import URL
 
-from skep.api.access import Role
+from skep.api.access import LEADER_PATH, Role
 from skep.model.dataclass import dataclass
 
 CLIENT, ROLE = "skep-client", "skep-role"
@@ -29,6 +30,9 @@ ACCEPT_STALE = "skep-accept-stale"
 MISDIRECTED = 421
 """The status from a server that does not lead. It has done nothing."""
 
+STARTING = "skep-starting"
+"""Comes with MISDIRECTED from a server that has won the lease, and is about to lead."""
+
 SILENCE_S = 75.0
 """Ends a read or a terminal if the network drops its connection. Longer than any long poll, heartbeat or ping."""
 
@@ -36,6 +40,8 @@ _PASSED = (b"content-type", b"last-event-id")
 """The only request headers that routes read. Keys and forged identities stay behind."""
 
 _DROPPED = (b"connection", b"transfer-encoding")
+
+_NOT_LEADING = "the server there does not lead"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +74,7 @@ class Attempt:
     """One attempt to forward a call. `run` may be cancelled at any time, and `finish` must follow it.
 
     `may_have_arrived`: the other server may have acted on the request.
-    `is_misdirected`: the other server has replied that it does not lead.
+    `is_misdirected`: the other server has replied that it does not lead. `is_starting`: it soon will.
     `is_answered`: the client gets its response from this attempt. Otherwise `fault` says why not.
     """
 
@@ -85,7 +91,7 @@ class Attempt:
         self._response: aiohttp.ClientResponse | None = None
         self._unsent: list[Message] = []
         self._is_terminal_open = False
-        self.may_have_arrived = self.is_misdirected = self.is_answered = False
+        self.may_have_arrived = self.is_misdirected = self.is_starting = self.is_answered = False
         self.fault = "it does not respond"
 
     async def run(self, connect_s: float) -> None:
@@ -132,8 +138,9 @@ class Attempt:
         path, query = scope["raw_path"].decode(), quote(scope["query_string"], string.punctuation)
         return URL.build(scheme="https", authority=self._address, path=path, query_string=query, encoded=True)
 
-    def _note_misdirected(self) -> None:
-        self.may_have_arrived, self.is_misdirected, self.fault = False, True, "the server there does not lead"
+    def _note_misdirected(self, headers: Container[str]) -> None:
+        self.may_have_arrived, self.is_misdirected, self.is_starting = False, True, STARTING in headers
+        self.fault = "it is still starting" if self.is_starting else _NOT_LEADING
 
     async def _request(self, session: aiohttp.ClientSession) -> None:
         """Only streams are relayed in parts. Another response is read whole, so a client never gets half of it."""
@@ -143,7 +150,7 @@ class Attempt:
             call.scope["method"], self._url(), headers=self._headers, data=body, allow_redirects=False
         )
         if response.status == MISDIRECTED:
-            self._note_misdirected()
+            self._note_misdirected(response.headers)
             return
         headers = [(name.lower(), value) for name, value in response.raw_headers if name.lower() not in _DROPPED]
         start = {"type": "http.response.start", "status": response.status, "headers": headers}
@@ -162,7 +169,7 @@ class Attempt:
             other = await session.ws_connect(self._url(), headers=self._headers, autoping=False, autoclose=False)
         except aiohttp.WSServerHandshakeError as error:
             if error.status == MISDIRECTED:
-                self._note_misdirected()
+                self._note_misdirected(error.headers or ())
             else:
                 self._unsent, self.is_answered = [{"type": "websocket.close"}], True
             return
@@ -194,6 +201,18 @@ class Attempt:
                     await other.send_str(message["text"])
                 elif message.get("bytes") is not None:
                     await other.send_bytes(message["bytes"])
+
+
+async def probe(address: str, context: ssl.SSLContext, client: str, limit_s: float) -> str:
+    """Why no leader responds at this peer address, or an empty string."""
+    headers = {CLIENT: quote(client), ROLE: Role.VIEWER.value}
+    try:
+        url = URL.build(scheme="https", authority=address, path=LEADER_PATH)
+        async with asyncio.timeout(limit_s), aiohttp.ClientSession(headers=headers) as session:
+            response = await session.get(url, ssl=context, allow_redirects=False)
+            return "" if (await response.json()).get("role") == "leader" else _NOT_LEADING
+    except (aiohttp.ClientError, OSError, ValueError) as error:
+        return _fault(error)
 
 
 def _fault(error: BaseException | None) -> str:

@@ -16,7 +16,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.errors import Incidents, Problem, on_http_error, problem_response
-from skep.api.forwarding import MISDIRECTED, Attempt, Call
+from skep.api.forwarding import MISDIRECTED, STARTING, Attempt, Call
 from skep.api.leader_watch import LeaderWatch
 from skep.api.leadership import Leadership
 from skep.api.peer_keys import PeerKeys
@@ -165,7 +165,8 @@ class Gateway:
             await self._serve_stale(call)
         else:  # a request is forwarded only once, so there are no loops
             problem = Problem("this server does not lead", "NotReady")
-            await problem_response(MISDIRECTED, problem)(call.scope, call.receive, call.send)
+            headers = {STARTING: "1"} if self._leadership.view().role == "leader" else None
+            await problem_response(MISDIRECTED, problem, headers)(call.scope, call.receive, call.send)
 
     async def _is_in_store(self, call: Call) -> bool:
         """Whether the local copy of the store can answer. It is updated first, so that clients read their writes."""
@@ -194,7 +195,7 @@ class Gateway:
             if call.scope["state"]["stop"].is_set() or self._watch.is_closed:
                 await _refuse(call, "skep is stopping; try another server", NO_LEADER)
                 return
-            if is_lost or time.monotonic() - began_s >= left_s:
+            if is_lost or self._watch.is_cut_off() or time.monotonic() - began_s >= left_s:
                 await self._give_up(call, attempt)
                 return
             await asyncio.sleep(RETRY_S)
@@ -230,7 +231,7 @@ class Gateway:
         attempt = Attempt(call, address, self._keys.client, accepts_stale=accepts_stale)
         running = asyncio.create_task(attempt.run(connect_s))
         try:
-            await _first(running, call.gone, changed, call.scope["state"]["stop"])
+            await self._await_attempt(attempt, running, call.gone, changed, call.scope["state"]["stop"])
             if attempt.may_have_arrived and not call.is_repeatable:
                 await asyncio.wait([running], timeout=GRACE_S)
         finally:
@@ -238,8 +239,19 @@ class Gateway:
             await asyncio.wait([running])
         if not running.cancelled():
             running.result()
+            if not changed.is_set():
+                self._watch.note_contact(is_reached=attempt.may_have_arrived or attempt.is_starting)
         await attempt.finish()
         return attempt
+
+    async def _await_attempt(self, attempt: Attempt, *ends: "asyncio.Event | asyncio.Future[Any]") -> None:
+        """Wait for one of the ends. Stops early if a live leader's address swallows the connection."""
+        earliest_s = time.monotonic() + self._waits.probe_s
+        while not await _first(*ends, timeout_s=None if attempt.may_have_arrived else RETRY_S):
+            if attempt.is_answered or not attempt.may_have_arrived:
+                self._watch.note_contact(is_reached=attempt.is_answered)
+            if not attempt.may_have_arrived and time.monotonic() >= earliest_s and self._watch.is_cut_off():
+                return
 
 
 _OUTCOME_UNKNOWN = (
@@ -268,12 +280,13 @@ async def _refuse(call: Call, reason: str, code: str = "Unavailable") -> None:
             await socket.close()
 
 
-async def _first(*ends: "asyncio.Event | asyncio.Future[Any]", timeout_s: float | None = None) -> None:
-    """Wait until one of the events is set, or one of the futures is done."""
+async def _first(*ends: "asyncio.Event | asyncio.Future[Any]", timeout_s: float | None = None) -> bool:
+    """Wait until one of the events is set, or one of the futures is done. Returns False after the timeout."""
     waits = [asyncio.create_task(end.wait()) for end in ends if isinstance(end, asyncio.Event)]
     try:
         futures = [end for end in ends if not isinstance(end, asyncio.Event)]
-        await asyncio.wait([*waits, *futures], timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        done, _ = await asyncio.wait([*waits, *futures], timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        return bool(done)
     finally:
         for wait in waits:
             wait.cancel()

@@ -1,6 +1,8 @@
 """The routes that show which server leads, and that move the leadership."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
 
 from fastapi import APIRouter, Request
 
@@ -19,18 +21,22 @@ ASK_AGAIN_S = 1.0
 
 POLL_S = 0.05
 
+PROBE_S = 1.0
+"""The time for the leader to respond to a follower's probe. The web page and `skep leader` wait little longer."""
+
 
 def leader_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
     """GET /v1/leader and POST /v1/leader/take. `leadership` is None if the store has only one server."""
     router = APIRouter(tags=["leader"], responses=COMMON_ERRORS)
+    probed = _probing(leadership) if leadership else None
 
     def view() -> LeaderView:
         return leadership.view() if leadership else front.leader_view()
 
     @router.get("", response_model=answer(LeaderView), operation_id="leader")
-    async def leader() -> LeaderView:
-        """Show which server leads, as this server sees it."""
-        return view()
+    async def leader(request: Request) -> LeaderView:
+        """Show which server leads, as this server sees it. A follower also checks that it can reach the leader."""
+        return await probed() if probed and not request.scope["state"].get("is_forwarded") else view()
 
     @router.post("/take", response_model=answer(LeaderView), operation_id="take_lead")
     async def take(request: Request) -> LeaderView:
@@ -40,6 +46,25 @@ def leader_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIR
         return view()
 
     return router
+
+
+def _probing(leadership: Leadership) -> Callable[[], Awaitable[LeaderView]]:
+    """Returns a function that gives the view with `leader_error`."""
+    from skep.api.forwarding import probe  # noqa: PLC0415 - a single server does not need these
+    from skep.api.peer_keys import PeerKeys  # noqa: PLC0415
+
+    keys = PeerKeys(leadership)
+
+    async def probed() -> LeaderView:
+        before = leadership.view()
+        if before.role == "leader" or not before.leader:
+            return before
+        await keys.update()
+        fault = await probe(before.address, keys.client, before.server, PROBE_S)
+        view = leadership.view()
+        return replace(view, leader_error=fault) if (view.term, view.leader) == (before.term, before.leader) else view
+
+    return probed
 
 
 async def _take(leadership: Leadership) -> bool:

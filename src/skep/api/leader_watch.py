@@ -1,6 +1,7 @@
 """Watches a server's view of the leadership, on behalf of all running requests."""
 
 import asyncio
+import math
 import time
 
 from skep.api.leadership import Leadership
@@ -11,6 +12,15 @@ POLL_S = 0.1
 LOST_S = 3.0
 """The store counts as lost if it has been failing for this long. An election in etcd takes less."""
 
+PROOFS = 2
+"""Renewals that prove an unreachable leader alive. A follower may see the first one only after the leader's crash."""
+
+RENEWED_S = 4.0
+"""A live leader renews its lease within this time, even at the longest lease."""
+
+MISSED_S = 60.0
+"""After this time, a failure to reach the leader says nothing about the present."""
+
 
 class LeaderWatch:
     """Polls from its creation until `close`."""
@@ -20,6 +30,8 @@ class LeaderWatch:
         self._seen: object = None
         self._changed = asyncio.Event()
         self._leader_seen_s = self._store_worked_s = time.monotonic()
+        self._renewals, self._proofs = 0, 0
+        self._renewed_s = self._missed_s = -math.inf
         self._polling = asyncio.create_task(self._poll(), name="leader watch")
         self.is_closed = False
 
@@ -32,6 +44,19 @@ class LeaderWatch:
         view = self._look()
         failing_s = max(view.store_age_s or 0, time.monotonic() - self._store_worked_s)
         return bool(view.store_error) and (view.store_age_s is None or failing_s >= LOST_S)
+
+    def note_contact(self, *, is_reached: bool) -> None:
+        """Record whether an attempt has reached the leader."""
+        self._look()
+        if is_reached or time.monotonic() - self._missed_s > MISSED_S:
+            self._proofs = 0
+        self._missed_s = -math.inf if is_reached else time.monotonic()
+
+    def is_cut_off(self) -> bool:
+        """Whether the leader keeps renewing its lease while no attempt reaches it. No hand-over will mend that."""
+        view, now_s = self._look(), time.monotonic()
+        is_alive = bool(view.leader) and now_s - self._renewed_s < RENEWED_S
+        return is_alive and self._proofs >= PROOFS and now_s - self._missed_s <= MISSED_S
 
     def data_age_s(self) -> float | None:
         """The time since the store has responded and a server has led. None if the store has never responded."""
@@ -60,7 +85,9 @@ class LeaderWatch:
             self._leader_seen_s = time.monotonic()
         if not view.store_error:
             self._store_worked_s = time.monotonic()
+        if (renewals := self._leadership.renewals()) != self._renewals:
+            self._renewals, self._renewed_s, self._proofs = renewals, time.monotonic(), self._proofs + 1
         if (now := (view.term, view.leader, self.is_leading())) != self._seen and not self.is_closed:
             self._changed.set()
-            self._seen, self._changed = now, asyncio.Event()
+            self._seen, self._changed, self._missed_s = now, asyncio.Event(), -math.inf
         return view

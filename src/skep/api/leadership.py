@@ -21,6 +21,9 @@ class Leadership(Protocol):
     def holder_address(self) -> str:
         """The peer address of the other server that holds the lease, even if it has expired. Empty if none does."""
 
+    def renewals(self) -> int:
+        """How often the lease has been renewed in its term, as far as this server has seen."""
+
     async def peer_secret(self) -> bytes | None:
         """The 32 random bytes with which the servers authenticate each other. None until a leader has stored them."""
 

@@ -144,7 +144,7 @@ def _reference_status_router(front: ControlPlaneApi, *, is_new_term: bool) -> AP
         if is_new_term and min(listed.ages_s, default=0) < 0:
             listed = await front.listed(Kind.WORKLOAD, fresh=True)
         if min(listed.ages_s, default=0) < 0 and not front.is_ready():  # this format cannot say "unknown"
-            raise UnavailableError("no server leads, and this one has not counted the containers")
+            raise UnavailableError("this server reaches no leader, and has not counted the containers")
         is_new_term = False
         return Response(reference_body(await texts.of(listed.views)), media_type="application/json")
 

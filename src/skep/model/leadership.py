@@ -57,6 +57,7 @@ class LeaderView:
     `store`: the store's location, without credentials.
     `store_age_s`: seconds since the store last responded, or None if it never has.
     `store_error`: the error of the last call to the store, or empty.
+    `leader_error`: why this follower cannot reach the leader, or empty.
     """
 
     server: str
@@ -67,3 +68,4 @@ class LeaderView:
     store: str
     store_age_s: float | None = 0.0
     store_error: str = ""
+    leader_error: str = ""

@@ -209,6 +209,7 @@ export interface LeaderView {
   store: string;
   storeAgeSeconds: number | null;
   storeError: string;
+  leaderError: string;
 }
 
 export interface Link {

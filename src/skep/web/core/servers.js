@@ -102,5 +102,9 @@ function drawBanner(isShown, view) {
     view?.leader === "" && " Containers keep running, but nothing is repaired or changed.",
     links.length > 0 && [" Other servers:", links],
   );
-  patch(banner, icon("needs-you"), h("div", null, text, view?.storeError && h("p", null, `Store: ${view.storeError}`)));
+  const errors = [
+    view?.storeError && h("p", null, `Store: ${view.storeError}`),
+    view?.leaderError && h("p", null, `This server cannot reach the leader at ${view.address}: ${view.leaderError}`),
+  ];
+  patch(banner, icon("needs-you"), h("div", null, text, errors));
 }
