@@ -13,10 +13,11 @@ from pathlib import Path
 import pytest
 
 from skep.api import gateway
+from skep.blocking_http import Response
 from skep.cli import event_polls, server_list, wait, workload_logs
 from skep.cli.client import UNKNOWN_OUTCOME, find_client
 from skep.cli.event_stream import EventStream
-from skep.cli.output import ConnectionLost
+from skep.cli.output import ConnectionLost, Failure
 from skep.cli.top.feed import Feed
 from skep.cli.top.screen import Screen
 from skep.cli.top.text import text_of
@@ -229,6 +230,31 @@ def test_stale_data_is_printed_with_one_warning(tmp_path: Path, capsys: pytest.C
     assert capsys.readouterr().err.count("15m old") == 1
 
 
+def test_the_warning_names_an_unreachable_leader(tmp_path: Path) -> None:
+    with scripted(tmp_path / "a", response([], "Skep-Stale: 0\r\nSkep-Leader: b\r\n")):
+        result = skep((tmp_path / "a",), "cluster", "ls")
+    assert result.err.startswith("skep: warning: the server cannot reach the leader, and this data is not current. ")
+
+
+def test_a_slow_response_is_announced_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    told, lines = threading.Event(), list[str]()
+
+    def show(failure: Failure) -> None:
+        lines.append(str(failure))
+        told.set()
+
+    def respond(*_: object) -> Response:
+        told.wait(DEADLINE_S)
+        return Response(200, {}, b"[]")
+
+    client = find_client({"socket": f"{tmp_path}/s"})
+    monkeypatch.setattr("skep.cli.client.NOTICE_S", 0)
+    monkeypatch.setattr(Failure, "show", show)
+    monkeypatch.setattr(client, "_exchange", respond)
+    assert (client.get("/v1/groups"), client.get("/v1/stacks")) == ([], [])
+    assert [line.partition(",")[0] for line in lines] == [f"still waiting for the server at {tmp_path}/s"]
+
+
 def test_logs_wait_for_a_leader_and_resume_on_the_next_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def stream(text: str, end: bytes = b"") -> bytes:
         line = {"replica": "web.1", "node": "n", "stream": "stdout", "text": text}
@@ -272,24 +298,45 @@ def test_top_shows_the_age_of_stale_data(server: Running, tmp_path: Path, monkey
 
 # --- skep leader
 
-FOLLOWER = {"server": "b", "role": "follower", "leader": "", "term": 7, "store": "etcd://e:2379"}
+FOLLOWER = {"server": "b", "role": "follower", "leader": "", "address": "", "term": 7, "store": "etcd://e:2379"}
 
 
 def test_leader_has_a_row_for_each_server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     with scripted(tmp_path / "b", response(FOLLOWER | {"storeAgeSeconds": 42.5, "storeError": "timed out"})):
-        table, listed = (skep(("./a", "./b"), "leader", "-o", form).out for form in ("table", "json"))
-    assert table.splitlines() == [
-        "SERVER  ROLE         LEADER  TERM  STORE          CONTACT  URL",
-        "-       unreachable  -       -     -              -        ./a",
-        "b       follower     -       7     etcd://e:2379  42s ago  ./b",
+        table, listed = (skep(("./a", "./b"), "leader", "-o", form) for form in ("table", "json"))
+    assert (table.code, listed.code, listed.err.startswith("skep: No server leads.")) == (1, 1, True)
+    assert table.out.splitlines() == [
+        "SERVER  ROLE         LEADER  ADDRESS  TERM  STORE          CONTACT  URL",
+        "-       unreachable  -       -        -     -              -        ./a",
+        "b       follower     -       -        7     etcd://e:2379  42s ago  ./b",
         "",
         "./a: No such file or directory",
         "b cannot use the store: timed out",
         "No server leads. Containers keep running, but nothing is repaired or changed.",
     ]
-    assert [(row["url"], row["role"]) for row in json.loads(listed)] == [("./a", "unreachable"), ("./b", "follower")]
+    assert {row["url"]: row["role"] for row in json.loads(listed.out)} == {"./a": "unreachable", "./b": "follower"}
     assert skep(("./a", "./c"), "leader").err.startswith("skep: cannot reach any server:\n  ./a: No such file")
+
+
+@pytest.mark.parametrize(
+    ("other", "code", "remark"),
+    [
+        ({"leaderError": "connection refused"}, 0, "b cannot reach the leader a at a:7538: connection refused\nIf"),
+        ({"store": "etcd://f:2379"}, 0, "a:7538"),
+        ({"leader": "b", "address": "b:7538"}, 1, "different leaders: a and b. "),
+        ({"leader": "b", "address": "", "store": "/skep.db"}, 1, "different stores: /skep.db and etcd://e:2379. "),
+    ],
+    ids=["cut off", "another member of etcd", "two leaders", "two stores"],
+)
+def test_leader_names_faults_between_servers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, other: dict[str, str], code: int, remark: str
+) -> None:
+    monkeypatch.setattr("skep.cli.leader.SETTLE_S", 0)
+    view = FOLLOWER | {"leader": "a", "address": "a:7538", "storeAgeSeconds": 0}
+    with scripted(tmp_path / "a", response(view)), scripted(tmp_path / "b", response(view | other)):
+        result = skep((tmp_path / "a", tmp_path / "b"), "leader")
+    assert (result.code, remark in result.out) == (code, True)
 
 
 def test_take_needs_exactly_one_server(server: Running, tmp_path: Path) -> None:

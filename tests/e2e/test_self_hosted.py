@@ -89,7 +89,7 @@ class Site:
 
     def leader(self) -> Path | None:
         """The manager of the leading skep, once all servers agree."""
-        views = json.loads(self.shell("skep leader -o json 2>/dev/null || echo []"))
+        views = json.loads(self.shell("skep leader -o json 2>/dev/null || true") or "[]")
         leaders = {view.get("leader") for view in views}
         return next((path for path in self.managers if leaders == {self.swarm_info(path, "Name")}), None)
 
@@ -309,7 +309,7 @@ def test_skep_continues_after_a_lost_quorum_is_recovered(whole: Site) -> None:
     history, before = whole.shell("skep stack history shop -o json"), whole.server_ids()
     with whole.watch("shop_db") as db:
         whole.host.docker("kill", *(whole.managers[path].id for path in lost))
-        eventually(lambda: "cannot use the store" in whole.shell("skep leader"), True, poll_s=1)
+        eventually(lambda: "cannot use the store" in whole.shell("skep leader || true"), True, poll_s=1)
         assert "shop_db" in whole.shell("skep status")
         whole.shell("docker swarm init --force-new-cluster")
         eventually(lambda: len(whole.server_ids() - before), 1)  # Docker replaces the survivor's containers

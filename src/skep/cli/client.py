@@ -6,6 +6,7 @@ from __future__ import annotations
 # ruff: noqa: PTH111, PTH118, PTH123
 import os
 from _socket import AF_UNIX, SOCK_STREAM, socket
+from _thread import allocate_lock, start_new_thread
 
 from skep.blocking_http import ResponseError, exchange, read_json, write_request
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, age
@@ -27,6 +28,11 @@ TIMEOUT_S = 30.0
 OUTAGE_S_MAX = 20.0
 """Time allowed for a server to restart, or for another one to take over after a crash."""
 
+NOTICE_S = 5.0
+"""After this time without a response, a command says that it is waiting."""
+
+NO_LEADER = "no server leads"
+
 UNKNOWN_OUTCOME = "The change may or may not have been made. Check `skep events` before you run the command again."
 
 
@@ -40,22 +46,43 @@ def is_outage(error: Failure) -> bool:
 
 
 def stale_age_s(headers: Mapping[bytes, bytes]) -> float | None:
-    """The age of a response that was given while no server leads. None for a current response."""
+    """The age of a response that no leader has given. None for a current response."""
     if b"skep-stale" not in headers:
         return None
     text = headers[b"skep-stale"]
     return float(text) if text.replace(b".", b"", 1).isdigit() else 0.0
 
 
-def stale_text(age_s: float) -> str:
-    """Describes a stale response."""
-    return f"no server leads, and this data is {age(age_s)} old"
+def _takes_long(path: str) -> bool:
+    """Whether a healthy server may need minutes: for a long poll, a build or a recovery."""
+    return "wait_s=" in path or path.startswith("/v1/images/") or path.endswith("/recover")
+
+
+class _Notice:
+    """Calls `tell` if its block lasts for NOTICE_S. Avoids `threading`, which is slow to import."""
+
+    def __init__(self, tell: Callable[[], None] | None) -> None:
+        self._tell, self._running = tell, allocate_lock()
+
+    def __enter__(self) -> None:
+        self._running.acquire()
+        if self._tell:
+            start_new_thread(self._watch, (self._tell,))
+
+    def __exit__(self, *_: object) -> None:
+        self._running.release()
+
+    def _watch(self, tell: Callable[[], None]) -> None:
+        if not self._running.acquire(timeout=NOTICE_S):
+            tell()
 
 
 class Client:
     """Calls the server on the unix socket `path`. One request per connection; answers are parsed JSON.
 
-    `on_stale` gets the age of each stale response. By default it warns once.
+    `on_stale` gets a description of each stale response. By default it warns once.
+    `stale_cause`: why the last such response was stale.
+    `tells_waits`: the next slow response is announced on stderr.
     `source` changes when the responses begin to come from another leader, or from none.
     """
 
@@ -65,7 +92,8 @@ class Client:
 
     def __init__(self, path: str | PathLike[str]) -> None:
         self.path = path
-        self.on_stale: Callable[[float], None] = self._warn
+        self.on_stale: Callable[[str], None] = self._warn
+        self.stale_cause, self.tells_waits = NO_LEADER, True
         self.source: object = None
         self._has_warned = False
 
@@ -92,10 +120,19 @@ class Client:
     def _call(self, method: str, path: str, body: object, timeout_s: float) -> Any:
         """Raises NoServer, Refusal or ConnectionLost, or a plain Failure for errors that waiting does not mend."""
         is_read = method == "GET" or path.partition("?")[0].endswith(("/v1/check", "/plan"))
-        response = self._exchange(write_request(method, path, body), is_read, timeout_s)
+        with self.waiting(path):
+            response = self._exchange(write_request(method, path, body), is_read, timeout_s)
         answer = self.decode(response.status, response.body)
         self.note_headers(response.headers)
         return answer
+
+    def waiting(self, path: str) -> _Notice:
+        """A context for the wait for a response."""
+        return _Notice(self._tell_wait if self.tells_waits and not _takes_long(path) else None)
+
+    def _tell_wait(self) -> None:
+        self.tells_waits = False
+        Failure(f"still waiting for the server at {self.path}, which may be busy or waiting for a leader").show()
 
     def _exchange(self, request: bytes, is_read: bool, timeout_s: float) -> Response:
         connection = self.connect(timeout_s)
@@ -108,15 +145,17 @@ class Client:
 
     def note_headers(self, headers: Mapping[bytes, bytes]) -> None:
         """Update `source`, and report a stale response."""
-        age_s = stale_age_s(headers)
-        self.source = headers.get(b"skep-leader"), age_s is None
-        if age_s is not None:
-            self.on_stale(age_s)
+        age_s, leader = stale_age_s(headers), headers.get(b"skep-leader")
+        self.source = leader, age_s is None
+        if age_s is None:
+            return
+        self.stale_cause = "the server cannot reach the leader" if leader else NO_LEADER
+        self.on_stale(f"{self.stale_cause}, and this data is {'not current' if leader else f'{age(age_s)} old'}")
 
-    def _warn(self, age_s: float) -> None:
+    def _warn(self, text: str) -> None:
         if not self._has_warned:
             self._has_warned = True
-            Failure(f"warning: {stale_text(age_s)}. Running replicas may be missing. See `skep leader`").show()
+            Failure(f"warning: {text}. Running replicas may be missing. See `skep leader`").show()
 
     def failure(self, error: Exception, timeout_s: float) -> Failure:
         """The message for an error of the connection, or for a response that is not HTTP."""

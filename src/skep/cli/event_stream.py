@@ -22,7 +22,7 @@ class EventStream:
     """Yields the type and the parsed data of each event. An event without a type is a "message".
 
     Each iteration opens a connection, and resumes after the last event that had an ID. It raises the same errors as
-    the requests of `Client`. `stale_s` is the age of the data if no server led when the connection was opened.
+    the requests of `Client`. `stale_s` is the age of the data if no leader responded when the connection was opened.
     """
 
     def __init__(
@@ -57,7 +57,8 @@ class EventStream:
     def _read(self, connection: socket) -> Iterator[tuple[str, Any]]:
         asked = {"Accept": "text/event-stream"} | ({"Last-Event-ID": self.last_id} if self.last_id else {})
         connection.sendall(write_request("GET", self._path, headers=asked))
-        status, headers, parts = read_stream(self._client.receiver(connection, self._timeout_s))
+        with self._client.waiting(self._path):
+            status, headers, parts = read_stream(self._client.receiver(connection, self._timeout_s))
         self.stale_s = stale_age_s(headers)
         if status == 503:
             self._client.move_on()

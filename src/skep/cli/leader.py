@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+
 from skep.cli.output import Failure, Refusal, Table, age, emit, plain, show
 
 TYPE_CHECKING = False
@@ -14,14 +16,18 @@ if TYPE_CHECKING:
 ASK_S = 3.0
 """The time for each of several servers to respond. A frozen one must not hold up the table."""
 
-COLUMNS = ("SERVER", "ROLE", "LEADER", "TERM", "STORE", "CONTACT", "URL")
+SETTLE_S = 0.5
+"""Servers that disagree are asked again after this time. Followers learn of a hand-over a little later."""
+
+COLUMNS = ("SERVER", "ROLE", "LEADER", "ADDRESS", "TERM", "STORE", "CONTACT", "URL")
 
 
-def leader(client: Client, action: str | None, form: str) -> None:
+def leader(client: Client, action: str | None, form: str) -> int:
     """Show which server leads, or move the leadership.
 
-    Prints one row for each server in --server, as that server sees it. CONTACT is the time since its store last
-    responded. Exits 1 if no server responds.
+    Prints one row for each server in --server, as that server sees it. ADDRESS is where followers reach the leader.
+    CONTACT is the time since the store last responded. Exits 1 if no server responds, if none leads, or if the servers
+    have different stores or leaders.
 
     With `take`, the addressed server becomes the leader. Nothing restarts.
 
@@ -35,7 +41,15 @@ def leader(client: Client, action: str | None, form: str) -> None:
     if action and len(servers) > 1:
         raise Failure(f"name only the server that should lead, as in `skep leader take --server {servers[0].path}`")
     views = _ask_all(servers) if len(servers) > 1 else [_ask(client, takes=bool(action))]
-    emit(views, form, lambda: [*show(table(views)), *_notes(views)])
+    if _conflict(views):
+        time.sleep(SETTLE_S)
+        views = _ask_all(servers)
+    failure = _conflict(views) or _vacancy(views)
+    notes = [plain(note) for note in (*_notes(views), failure) if note]
+    emit(views, form, lambda: [*show(table(views)), *(["", *notes] if notes else [])])
+    if failure and form in {"json", "yaml"}:
+        raise Failure(failure)
+    return 1 if failure else 0
 
 
 def _ask(client: Client, *, takes: bool = False, **options: float) -> View:
@@ -73,14 +87,41 @@ def table(views: Sequence[View]) -> Table:
 
 def _row(view: View) -> tuple[str, ...]:
     if view["error"]:
-        return "", view["role"], "", "", "", "", view["url"]
+        return "", view["role"], "", "", "", "", "", view["url"]
     contact = "never" if view["storeAgeSeconds"] is None else f"{age(view['storeAgeSeconds'])} ago"
-    return view["server"], view["role"], view["leader"], str(view["term"]), view["store"], contact, view["url"]
+    leads = view["leader"], view["address"]
+    return view["server"], view["role"], *leads, str(view["term"]), view["store"], contact, view["url"]
 
 
 def _notes(views: Sequence[View]) -> list[str]:
     notes = [f"{one['url']}: {one['error']}" for one in views if one["error"]]
     notes += [f"{one['server']} cannot use the store: {one['storeError']}" for one in views if one.get("storeError")]
-    if not any(view.get("leader") for view in views):
-        notes.append("No server leads. Containers keep running, but nothing is repaired or changed.")
-    return ["", *map(plain, notes)] if notes else []
+    cut_off = [one for one in views if one.get("leaderError")]
+    notes += [
+        f"{one['server']} cannot reach the leader {one['leader']} at {one['address']}: {one['leaderError']}"
+        for one in cut_off
+    ]
+    if cut_off:
+        notes.append("If this lasts, check the leader's --advertise and --peer-listen, and the firewall.")
+    return notes
+
+
+def _vacancy(views: Sequence[View]) -> str:
+    if any(view.get("leader") for view in views):
+        return ""
+    return "No server leads. Containers keep running, but nothing is repaired or changed."
+
+
+def _conflict(views: Sequence[View]) -> str:
+    """Why the servers are not one installation. Those that name one leader may spell their store differently."""
+    known = [view for view in views if not view["error"]]
+    named = {(view["leader"], view["address"]) for view in known}
+    stores = sorted({view["store"] for view in known})
+    if len(stores) > 1 and not (len(named) == 1 and known[0]["address"]):
+        return f"These servers report different stores: {' and '.join(stores)}. Start them all with the same --store."
+    if len(leaders := sorted(name for name, _ in named if name)) > 1:
+        return (
+            f"These servers report different leaders: {' and '.join(leaders)}. "
+            "Start them all with the same shared --store, --controller and clusters."
+        )
+    return ""

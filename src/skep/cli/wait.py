@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from skep.blocking_http import quoted, read_json
 from skep.cli.apply import STACK_START, read_specs
-from skep.cli.client import OUTAGE_S_MAX, Client, is_outage, stale_text
+from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
 from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, age, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
 from skep.cli.tables import objects, rollback_detail, service_state, state_of, troubled_services
@@ -344,7 +344,7 @@ def _read(client: Client, deadline_s: float, progress: Progress) -> dict[str, Vi
 def outage_text(client: Client, error: Failure) -> str:
     """The progress message for an outage. It has no age, so that it is printed once."""
     if isinstance(error, Stale):
-        return "no server leads: waiting for a leader"
+        return f"{client.stale_cause}: waiting for a leader"
     if isinstance(error, Refusal):
         return plain(str(error))
     if len(client.each()) > 1:
@@ -352,9 +352,9 @@ def outage_text(client: Client, error: Failure) -> str:
     return f"cannot reach the server at {client.path}: waiting for it"
 
 
-def reject_stale(age_s: float) -> None:
+def reject_stale(text: str) -> None:
     """For `Client.on_stale`: old data cannot show that a change is complete."""
-    raise Stale(f"the result is unknown: {stale_text(age_s)}. See `skep leader`")
+    raise Stale(f"the result is unknown: {text}. See `skep leader`")
 
 
 def first_views(client: Client, timeout_s: float) -> dict[str, View]:

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from skep.cli import resources, status
-from skep.cli.client import Client
+from skep.cli.client import NO_LEADER, Client
 from skep.cli.event_stream import EventStream
 from skep.cli.output import Failure, plain
 from skep.cli.top.state import Item, Overview, State, Subject, sanitize
@@ -35,6 +35,7 @@ class Feed:
         self._described: tuple[Subject | None, int] = (None, 0)
         self._outage, self._heard_s, self._is_stale = "", 0.0, False
         client.on_stale = lambda _: None  # the banner shows the age
+        client.tells_waits = False
         self._error: Exception | None = None
         self._started, self._page_changed = threading.Event(), threading.Event()
 
@@ -52,7 +53,8 @@ class Feed:
         now_s = time.time()
         server_s = (self._heard_s if self._outage else now_s) + self._clock_offset_s
         events, age_s = tuple(self._events), now_s - self._heard_s
-        return State(self._overview, server_s, events, self._descriptions, self._outage, age_s, self._is_stale)
+        cause = self._client.stale_cause.capitalize() if self._is_stale else ""
+        return State(self._overview, server_s, events, self._descriptions, self._outage, age_s, cause)
 
     def describe(self, subject: Subject | None, width: int) -> None:
         """Keep the description of this subject current."""
@@ -108,7 +110,8 @@ class Feed:
             self._overview, self._heard_s = self._overview.updated(snapshot, self._checkpoint), time.time() - age_s
         elif not self._outage:
             self._heard_s = time.time()
-        self._outage, self._is_stale = "Containers keep running, but nothing is repaired. See `skep leader`.", True
+        effect = ", but nothing is repaired" if self._client.stale_cause == NO_LEADER else ""
+        self._outage, self._is_stale = f"Containers keep running{effect}. See `skep leader`.", True
         self._client.move_on()
         self._started.set()
 

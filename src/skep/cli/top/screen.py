@@ -154,7 +154,7 @@ class Screen:
     def _run(self, action: str) -> Action | None:
         selection = self._selection()
         if self._state.outage or selection is None:
-            outage = "No server leads." if self._state.is_stale else "The server is unreachable."
+            outage = f"{self._state.stale_cause or 'The server is unreachable'}."
             self._notice = outage if self._state.outage else "Select a service or a node first."
             return None
         (kind, id), name = selection
@@ -180,7 +180,7 @@ def complete_frame(state: State, width: int) -> list[Line]:
 
 
 def _outage_banner(state: State, width: int) -> list[Line]:
-    cause, remedy = ("No server leads", "Waiting") if state.is_stale else ("No connection", "Reconnecting")
+    cause, remedy = (state.stale_cause, "Waiting") if state.stale_cause else ("No connection", "Reconnecting")
     text = f"{cause}. This screen is {elapsed(state.age_s)} old. {remedy}…"
     return [[(f"{AMBER} {SELECTED}", text.ljust(width))], *wrap([("", state.outage)], width)]
 

@@ -215,7 +215,7 @@ class State:
     """Everything that the server has sent, and the server's current time.
 
     While the server is unreachable, `outage` is the error and `age_s` the age of the data.
-    `is_stale` marks an outage in which a server responds, but none leads.
+    `stale_cause` is set in an outage in which a server responds, but no leader does.
     `descriptions` holds the output of `describe` for the open page.
     """
 
@@ -225,7 +225,7 @@ class State:
     descriptions: Mapping[Subject, tuple[str, ...]] = field(default_factory=dict)
     outage: str = ""
     age_s: float = 0.0
-    is_stale: bool = False
+    stale_cause: str = ""
 
 
 class Search:
