@@ -35,7 +35,7 @@ async function watch(signal) {
     if (view) drawLeader(view);
     if (troubled >= PATIENCE && !view) store.setOnline(false);
     drawBanner(troubled >= PATIENCE || (!isWell && view?.leader === ""), view);
-    if (troubled >= PATIENCE && mayMove && !view?.leader) mayMove = !(await move());
+    if (troubled >= PATIENCE && mayMove && !view?.leader) mayMove = !(await move(view));
     await pause;
   }
 }
@@ -63,14 +63,15 @@ function otherServers() {
 /**
  * Open this screen on another server, and return whether one was found. The user may still cancel, to keep a draft.
  * While this server responds, only one that knows a leader is better.
+ * @param {LeaderView | null} last This server's response to the latest poll.
  */
-async function move() {
+async function move(last) {
   if (!store.session.servers.includes(location.origin)) return false;
   const asked = otherServers().map(async (origin) => ({ origin, view: await leaderOf(origin) }));
   const answers = await Promise.all(asked);
   const best = answers.find(({ view }) => view?.leader) ?? answers.find(({ view }) => view);
   if (!best) return false;
-  const own = await leaderOf(location.origin, POLL_MS);
+  const own = (await leaderOf(location.origin, POLL_MS)) ?? last;
   const isBack = store.online || (own && (own.leader || !best.view?.leader));
   // An open dialog may show the outcome of a change.
   if (isBack || document.querySelector("dialog[open]")) return false;
