@@ -52,6 +52,8 @@ class Managers:
                             raise
                         except SkepError as error:
                             failures[engine.endpoint] = error
+                            if isinstance(error, NotFoundError):  # a working manager, which can create the store
+                                self._engines.sort(key=lambda one: one is not engine)
                         else:
                             self._engines.sort(key=lambda one: one is not engine)
                             return result
