@@ -11,7 +11,8 @@ import gc, os
 from skep.quick_imports import quick_imports
 with quick_imports():
     pass
-import fastapi, pydantic, rich
+import annotated_types, fastapi, pydantic, rich
+assert repr({annotated_types.Gt(1), annotated_types.Gt(1)}) == "{Gt(gt=1)}"
 assert fastapi.FastAPI().openapi()["paths"] == {}
 print(os.environ.get("SSL_CERT_FILE"), gc.isenabled(), pydantic.BaseModel.model_config)
 """

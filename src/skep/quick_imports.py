@@ -1,11 +1,14 @@
 """Shortens the imports at a server's start."""
 
+import dataclasses
 import gc
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import cache
 from importlib import import_module
+from typing import Any
 
 
 @contextmanager
@@ -16,12 +19,40 @@ def quick_imports() -> Iterator[None]:
     """
     gc.disable()
     try:
-        import_aiohttp()
-        _import_fastapi()
+        with _deferred_methods():
+            import_aiohttp()
+            _import_fastapi()
         yield
     finally:
         gc.freeze()
         gc.enable()
+
+
+@contextmanager
+def _deferred_methods() -> Iterator[None]:
+    """Dataclasses of the block compile each method but `__init__` at its first call. Most are never called.
+
+    From Python 3.13 on, this does nothing: a class's methods are compiled together there, which is faster.
+    """
+    module = vars(dataclasses)
+    if not (create := module.get("_create_fn")):
+        yield
+        return
+
+    def defer(name: str, *source: Any, **options: Any) -> Callable[..., Any]:
+        compiled = cache(lambda: create(name, *source, **options))
+
+        def method(*arguments: object) -> Any:
+            return compiled()(*arguments)
+
+        method.__name__ = name
+        return compiled() if name == "__init__" else method
+
+    module["_create_fn"] = defer
+    try:
+        yield
+    finally:
+        module["_create_fn"] = create
 
 
 def import_aiohttp() -> None:

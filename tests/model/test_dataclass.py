@@ -37,6 +37,15 @@ def test_fields_keep_their_defaults_and_options(classes: tuple[Any, Any]) -> Non
         admin("")
 
 
+def test_the_constructor_checks_its_arguments(classes: tuple[Any, Any]) -> None:
+    login, admin = classes
+    assert dataclasses.astuple(admin("a", groups=("b",), level=2)) == ("a", "", ("b",), 2)
+    with pytest.raises(TypeError, match=r"Login\.__init__\(\) missing 1 required positional argument: 'name'"):
+        login()
+    with pytest.raises(TypeError, match="unexpected keyword argument 'level'"):
+        login("a", level=2)
+
+
 def test_an_instance_can_be_copied_but_not_changed(classes: tuple[Any, Any]) -> None:
     login = classes[0]("a", "secret")
     assert copy.deepcopy(login).password == dataclasses.replace(login, name="b").password == "secret"

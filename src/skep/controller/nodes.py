@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
-from difflib import get_close_matches
 
 from skep.controller.clusters import NO_SWARM, ClusterRegistry, unplaced
 from skep.controller.drain_queue import DrainQueue, effects_on
@@ -115,6 +114,8 @@ class Nodes:
         return matches[0]
 
     def _not_found(self, name: str, cluster: str, found: Sequence[_Found]) -> SkepError:
+        from difflib import get_close_matches  # noqa: PLC0415 - slow to import
+
         for other in () if cluster else filter(self._why_no_swarm, self._static.names()):
             if not found or any(name in (e.source, e.hostname) for e in self._static.known(other).engines):
                 return RefusedError(self._why_no_swarm(other))

@@ -1,7 +1,7 @@
 """A `dataclass` decorator that generates the methods of a frozen class when they are first used.
 
 The standard decorator compiles six methods for each class at import, which took half of a program's start-up time. A
-program calls few of them. The methods are still those of the standard library.
+program calls few of them. Except for `__init__`, they are those of the standard library.
 """
 
 import copy
@@ -22,13 +22,13 @@ else:
         return dataclasses.dataclass(cls, **options)
 
 
-_OPTIONS = {"__init__": "init", "__repr__": "repr", "__eq__": "eq", "__hash__": "eq"}
+_OPTIONS = {"__repr__": "repr", "__eq__": "eq", "__hash__": "eq"}
 """The option that makes the standard decorator generate each method."""
 
 
 def _deferred(cls: type) -> type:
     made: type = dataclasses.dataclass(init=False, repr=False, eq=False, slots=True)(cls)
-    methods = {name: _Method(made, name) for name in _OPTIONS}
+    methods = {name: _Method(made, name) for name in ("__init__", *_OPTIONS)}
     for name, method in (methods | {"__setattr__": _refuse, "__delattr__": _refuse, "__setstate__": _restore}).items():
         if vars(cls).get(name) is None:
             setattr(made, name, method)
@@ -36,7 +36,7 @@ def _deferred(cls: type) -> type:
 
 
 class _Method:
-    """Replaces itself with the method of a standard dataclass that has the same fields."""
+    """Replaces itself with the generated method."""
 
     def __init__(self, owner: Any, name: str) -> None:
         self._owner, self._name = owner, name
@@ -44,15 +44,37 @@ class _Method:
     def __get__(self, instance: object, owner: type | None = None) -> Any:
         if instance is None and self._name == "__hash__":  # the standard decorator checks this for each default value
             return lambda one: self.__get__(one)()
-        fields = [(field.name, field.type, copy.copy(field)) for field in dataclasses.fields(self._owner)]
-        namespace = {"__doc__": "A twin.", "__module__": self._owner.__module__}
-        if hasattr(self._owner, "__post_init__"):
-            namespace["__post_init__"] = self._owner.__post_init__
-        options: dict[str, Any] = {option: option == _OPTIONS[self._name] for option in _OPTIONS.values()}
-        twin = dataclasses.make_dataclass(self._owner.__name__, fields, namespace=namespace, frozen=True, **options)
-        method = vars(twin)[self._name]
+        method = _init(self._owner) if self._name == "__init__" else _of_twin(self._owner, self._name)
         setattr(self._owner, self._name, method)
         return method.__get__(instance, owner)
+
+
+def _of_twin(cls: Any, name: str) -> Any:
+    """The method of a standard dataclass that has the same fields."""
+    fields = [(field.name, field.type, copy.copy(field)) for field in dataclasses.fields(cls)]
+    namespace = {"__doc__": "A twin.", "__module__": cls.__module__}
+    options: dict[str, Any] = {option: option == _OPTIONS[name] for option in ("init", *_OPTIONS.values())}
+    return vars(dataclasses.make_dataclass(cls.__name__, fields, namespace=namespace, frozen=True, **options))[name]
+
+
+def _init(cls: Any) -> Any:
+    """Compiles `__init__` alone. A twin takes three times as long, and a server's start needs dozens of them."""
+    scope: dict[str, Any] = {"_UNSET": object()}
+    parameters, lines = ["self"], []
+    for field in dataclasses.fields(cls):
+        if field.kw_only or not field.init:
+            raise TypeError(f"{cls.__name__}.{field.name} needs the standard decorator")
+        name = value = field.name
+        scope |= {f"_set_{name}": getattr(cls, name).__set__, f"_default_{name}": field.default}
+        if field.default_factory is not dataclasses.MISSING:
+            scope |= {f"_default_{name}": scope["_UNSET"], f"_new_{name}": field.default_factory}
+            value = f"_new_{name}() if {name} is _UNSET else {name}"
+        parameters.append(name if scope[f"_default_{name}"] is dataclasses.MISSING else f"{name}=_default_{name}")
+        lines.append(f"_set_{name}(self, {value})")
+    lines.append("self.__post_init__()" if hasattr(cls, "__post_init__") else "pass")
+    exec(f"def __init__({', '.join(parameters)}): {'; '.join(lines)}", scope)
+    scope["__init__"].__qualname__ = f"{cls.__qualname__}.__init__"
+    return scope["__init__"]
 
 
 def _refuse(self: object, name: str, *value: object) -> NoReturn:
