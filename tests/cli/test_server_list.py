@@ -124,6 +124,7 @@ def test_flags_override_the_environment() -> None:
         ("--server https://ann:secret@127.0.0.1:1", "cannot contain a user"),
         ("--server https://127.0.0.1:1", "requires a client certificate"),
         ("--server https://127.0.0.1:1 --cert-path /no/such", "cannot read /no/such/ca.pem"),
+        ("--server https://127.0.0.1:1 --cert-path ~no-such-user", "cannot read ~no-such-user/ca.pem"),
         ("--server /a --socket /b", "cannot be combined"),
     ],
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import ssl
 from functools import cache
@@ -25,7 +26,7 @@ class TlsClient(Client):
         self._address = _address(url)
         if not cert_path:
             raise Failure(f"{url} requires a client certificate: name its directory with --cert-path or SKEP_CERT_PATH")
-        self._folder = Path(cert_path).expanduser()
+        self._folder = Path(os.path.expanduser(cert_path))  # noqa: PTH111 - Path.expanduser raises for an unknown user
         self._context = _context(self._folder)
 
     def open(self, timeout_s: float) -> socket.socket:
