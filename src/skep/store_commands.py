@@ -8,7 +8,6 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from skep.assembly import engines_of
 from skep.clock import BootClock
 from skep.controller.election import POLL_S, Election
 from skep.controller.term import Term, TermStore
@@ -20,12 +19,12 @@ from skep.model.nodes import GROUP_LABEL
 from skep.model.spec import Key, Kind
 from skep.ports import Fence, SharedStore, Store
 from skep.settings import Settings
-from skep.settings.store import StoreLocation, store_location
+from skep.settings.store import StoreLocation, store_location, swarm_fault
 from skep.store import backup, copy
 from skep.store.documents import CLOSED_PATH, homes_of_copied_groups, spec_path
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
-from skep.stores import lock_state_dir, open_shared
+from skep.stores import lock_state_dir, open_shared, store_managers
 
 LEASE_S = 15.0
 """The lease of a command. If the command is killed, servers wait this long."""
@@ -115,8 +114,7 @@ def _located(settings: Settings, text: str, argument: str) -> Settings:
         location = store_location(text)
     except ValueError as error:
         raise InvalidError([Fault(str(error), argument)]) from error
-    if location.kind == "swarm" and location.name not in (one.name for one in settings.clusters):
-        message = f"there is no cluster {location.name}: add --cluster {location.name}=unix:///var/run/docker.sock"
+    if message := swarm_fault(location, settings.clusters):
         raise InvalidError([Fault(message, argument)])
     return replace(settings, store=location)
 
@@ -203,10 +201,8 @@ async def hold_for_teardown(settings: Settings, stack: AsyncExitStack) -> tuple[
     store = open_shared(settings, stack)
     term = await stack.enter_async_context(leading(store, settings.store, "skep down"))
     if settings.store.kind == "swarm":
-        engines = engines_of(settings)
-        stack.push_async_callback(engines.close)
-        for endpoint in next(one.endpoints for one in settings.clusters if one.name == settings.store.name):
-            group = (await engines.engine(endpoint).info()).labels.get(GROUP_LABEL)
+        for manager in store_managers(settings, stack):
+            group = (await manager.info()).labels.get(GROUP_LABEL)
             if group and await store.get(spec_path(Key(Kind.GROUP, group))):
                 raise RefusedError(
                     f"the store {settings.store} lives on machines of group {group}, which would be removed. Move it "

@@ -11,7 +11,7 @@ from skep.assembly import engines_of
 from skep.files import unreadable
 from skep.model.engine import TlsFiles
 from skep.model.errors import RefusedError, UnavailableError
-from skep.ports import SharedStore
+from skep.ports import Engine, SharedStore
 from skep.settings import Settings
 from skep.store.documents import CLOSED_PATH, Closed, encode
 from skep.store.sqlite import SqliteStore
@@ -98,7 +98,6 @@ def _etcd(settings: Settings) -> "StoreDriver[Any]":
 
 
 def _swarm(settings: Settings, stack: AsyncExitStack) -> "StoreDriver[Any]":
-    """The store has its own connections, so that it never queues behind the controller's calls."""
     from skep.store.swarm import SwarmDriver
 
     try:
@@ -108,7 +107,12 @@ def _swarm(settings: Settings, stack: AsyncExitStack) -> "StoreDriver[Any]":
             f"{unreadable('key of the store', settings.store_key, error)}. Every server needs the same key: name its "
             "file with --store-key. For a new store, create one with `head -c 32 /dev/urandom`"
         ) from error
+    return SwarmDriver(store_managers(settings, stack), settings.controller, key)
+
+
+def store_managers(settings: Settings, stack: AsyncExitStack) -> list[Engine]:
+    """The engines of a store in a Swarm. Their connections are separate, so they never queue behind other calls."""
     engines = engines_of(settings)
     stack.push_async_callback(engines.close)
     endpoints = next(one.endpoints for one in settings.clusters if one.name == settings.store.name)
-    return SwarmDriver([engines.engine(endpoint) for endpoint in endpoints], settings.controller, key)
+    return [engines.engine(endpoint) for endpoint in endpoints]

@@ -282,7 +282,7 @@ class GroupBackend:
         if not isinstance(spec, GroupSpec):
             raise BugError(f"{document.key} holds no group")
         if why := await self._homes.hold(spec):
-            return _held(document, spec, record, place, why)
+            return _held(_desired(document, spec, place), record, place, why)
         group = self._group(document, spec, place, places)
         record = await self._joined(group.place, record)
         astray = why_astray(group.place, record, self._topology.names(world))
@@ -290,17 +290,11 @@ class GroupBackend:
         idle = record.settled == asked.generation and not record.ledger.entries
         group = replace(group, joined=bool(record.made_in), astray=astray, lapsed=lapsed, idle=idle)
         role = place.role
-        desired = Desired(
-            key=document.key,
-            generation=document.generation,
-            size=0 if document.removed else spec.allocation.count,
-            slots=spec.allocation.logical_ids or None,
-            fingerprint=machine_identity.fingerprint(spec),
+        desired = replace(
+            _desired(document, spec, place),
             replace_sha=machine_identity.replace_sha(spec, group.instance, group.flavor),
             max_surge=machine_identity.max_surge(spec),
             max_unavailable=machine_identity.max_unavailable(spec, role),
-            role=role,
-            removed=document.removed,
             formed=role is not Role.MANAGER or await self._may_be_formed(group),
             hold=await self._hold(group),
             hold_removal=(removed_first(group.place, places) or astray) if document.removed else "",
@@ -416,9 +410,9 @@ class GroupBackend:
             await self._clusters.forget(place.cluster)
 
 
-def _held(document: SpecDocument, spec: GroupSpec, record: Record, place: Place, why: str) -> Resolved:
-    """Resolve a group whose machines this server cannot see. Its actions in flight wait for a server that can."""
-    desired = Desired(
+def _desired(document: SpecDocument, spec: GroupSpec, place: Place) -> Desired:
+    """The part of the desired state that needs no plugin."""
+    return Desired(
         key=document.key,
         generation=document.generation,
         size=0 if document.removed else spec.allocation.count,
@@ -426,10 +420,13 @@ def _held(document: SpecDocument, spec: GroupSpec, record: Record, place: Place,
         fingerprint=machine_identity.fingerprint(spec),
         role=place.role,
         removed=document.removed,
-        hold=why,
     )
+
+
+def _held(desired: Desired, record: Record, place: Place, why: str) -> Resolved:
+    """Resolve a group whose machines this server cannot see. Its actions in flight wait for a server that can."""
     unseen = NowhereActuator(Observed(silent=frozenset({EVERYTHING}), why=why))
-    return Resolved(desired, record, unseen, place.cluster, refusal=why)
+    return Resolved(replace(desired, hold=why), record, unseen, place.cluster, refusal=why)
 
 
 async def _managers(instance: InstancePlugin, listed: Sequence[InstanceDescription]) -> tuple[ClusterManager, ...]:

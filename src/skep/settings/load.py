@@ -19,7 +19,7 @@ from skep.settings.definitions import (
     Settings,
     Value,
 )
-from skep.settings.store import StoreLocation, store_location, with_port
+from skep.settings.store import StoreLocation, store_location, swarm_fault, with_port
 from skep.specs.endpoints import (
     endpoint_fault,
     https_origins,
@@ -354,8 +354,7 @@ def store_values(
             store = store_location(str(values["store"]), Path(given["store"].file).parent)
     except ValueError as error:
         faults.append(fault_at(given, "store", str(error)))
-    if store.kind == "swarm" and not clusters.faults and store.name not in (one.name for one in clusters.clusters):
-        message = f"there is no cluster {store.name}: add --cluster {store.name}=unix:///var/run/docker.sock"
+    if not clusters.faults and (message := swarm_fault(store, clusters.clusters)):
         faults.append(fault_at(given, "store", message))
     if message := address_fault(str(values["peer_listen"]), listen_address):
         faults.append(fault_at(given, "peer_listen", message))

@@ -2,10 +2,12 @@
 
 import os
 import re
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Literal
 
 from skep.model.dataclass import dataclass
+from skep.model.engine import StaticCluster
 from skep.specs.endpoints import listen_address
 
 ETCD_PORT = 2379
@@ -27,6 +29,13 @@ class StoreLocation:
         if self.kind == "etcd":
             return f"etcd://{','.join(self.endpoints)}/{self.name}"
         return f"swarm://{self.name}" if self.kind == "swarm" else self.name
+
+
+def swarm_fault(location: StoreLocation, clusters: Iterable[StaticCluster]) -> str:
+    """The error for a store in a cluster that the settings do not name, or an empty string."""
+    if location.kind != "swarm" or any(one.name == location.name for one in clusters):
+        return ""
+    return f"there is no cluster {location.name}: add --cluster {location.name}=unix:///var/run/docker.sock"
 
 
 def store_location(text: str, folder: Path = Path()) -> StoreLocation:
