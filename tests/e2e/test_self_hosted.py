@@ -224,12 +224,16 @@ def test_skep_leaves_a_rescue_with_docker_alone(whole: Site) -> None:
 
 @contextmanager
 def during_a_release(site: Site) -> Iterator[Callable[[], str]]:
-    """The block begins after the first replica was replaced, and gets a function that waits for the rest."""
+    """The block begins when the first new replica is healthy, and gets a function that waits for the rest.
+
+    A new raft leader would not wait for that replica before it stops the next one (docs/releases.md).
+    """
     with ExitStack() as stack:
         db, api, web = watches = [stack.enter_context(site.watch(f"shop_{name}")) for name in ("db", "api", "web")]
         eventually(lambda: [len(one.ids) for one in watches], [2, 2, 2])
+        old = set(api.ids)
         site.deploy_shop()
-        eventually(lambda: len(api.ids) > 2, True)
+        eventually(lambda: set(api.serving()) <= old, False)
         yield lambda: site.shell("skep wait stack/shop")
         site.await_whole()
     assert [(len(one.ids), len(one.running()), one.least) for one in (db, api, web)] == [(2, 2, 2), *[(4, 2, 1)] * 2]
