@@ -20,7 +20,7 @@ from skep.store.swarm import MANIFEST_LABEL, RECENT_WEIGHT, SwarmDriver
 from skep.store.swarm_format import Cipher, segments_of
 from skep.store.swarm_managers import NEXT_MANAGER_S, TIMEOUT_S
 from skep.store.swarm_segments import SCAN_COMMITS
-from tests.fakes.store_swarm import KEY, Link, StoreSwarm
+from tests.fakes.store_swarm import KEY, Link, Manager, StoreSwarm
 from tests.fakes.swarm import SimSwarm
 from tests.sim.loop import SimClock, run
 from tests.sim.seeds import batches
@@ -368,6 +368,20 @@ async def test_servers_follow_a_swarm_that_was_restored(swarm: StoreSwarm, later
     swarm.objects = backup
     await idle(leader, later_commits)
     assert await values(follower) == await values(leader) == {"kept": noise(1)}
+
+
+@virtual
+async def test_a_manager_of_another_swarm_does_not_empty_the_store(swarm: StoreSwarm) -> None:
+    other = StoreSwarm()
+    store = ReplicatedStore(SwarmDriver([Manager(swarm, 0, Link()), Manager(other, 1, Link())], "skep", KEY))
+    await store.put("spec/web", b"1")
+    swarm.silent.add(0)
+    with pytest.raises(UnavailableError, match=r"manager-0 did not respond.*manager-1 does not have it"):
+        await store.refresh()
+    swarm.silent.clear()
+    await store.put("spec/db", b"2")
+    assert [one.key for one in await store.list("spec/")] == ["spec/db", "spec/web"]
+    assert not other.objects.listed("config")
 
 
 @virtual

@@ -32,8 +32,11 @@ class Managers:
     def preferred(self) -> Engine:
         return self._engines[0]
 
-    async def read(self, call: Callable[[Engine], Awaitable[T]]) -> T:
-        """The first result. Raises NotFoundError only after every manager has had its chance."""
+    async def read(self, call: Callable[[Engine], Awaitable[T]], *, existed: bool = False) -> T:
+        """The first result. Raises NotFoundError only after every manager has had its chance.
+
+        If the object `existed`, all managers must deny it, because one of them may be in another Swarm by now.
+        """
         waiting, asked = list(self._engines), dict[asyncio.Future[T], Engine]()
         failures: dict[str, SkepError] = {}
         try:
@@ -52,8 +55,6 @@ class Managers:
                             raise
                         except SkepError as error:
                             failures[engine.endpoint] = error
-                            if isinstance(error, NotFoundError):  # a working manager, which can create the store
-                                self._engines.sort(key=lambda one: one is not engine)
                         else:
                             self._engines.sort(key=lambda one: one is not engine)
                             return result
@@ -63,7 +64,11 @@ class Managers:
             for task in asked:
                 task.cancel()
                 task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
-        raise _summary(failures)
+        denials = {endpoint: error for endpoint, error in failures.items() if isinstance(error, NotFoundError)}
+        if not denials or (existed and denials != failures):
+            raise _summary(failures)
+        self._engines.sort(key=lambda one: one.endpoint not in denials)  # a working manager can create the object
+        raise next(iter(denials.values()))
 
     async def write(self, call: Callable[[Engine], Awaitable[T]]) -> T:
         """One attempt, since its outcome may stay unknown. After a failure, the next manager is preferred."""
@@ -84,10 +89,12 @@ def _silence(engine: Engine) -> UnavailableError:
     )
 
 
-def _summary(failures: dict[str, SkepError]) -> SkepError:
-    reasons = []
-    for endpoint, error in sorted(failures.items()):
-        if isinstance(error, NotFoundError):
-            return error
-        reasons.append(next((f"{endpoint} {say}" for text, say in _ADVICE.items() if text in str(error)), str(error)))
+def _summary(failures: dict[str, SkepError]) -> UnavailableError:
+    reasons = (_reason(endpoint, error) for endpoint, error in sorted(failures.items()))
     return UnavailableError(f"the store in the Swarm is unavailable: {'; '.join(reasons)}")
+
+
+def _reason(endpoint: str, error: SkepError) -> str:
+    if isinstance(error, NotFoundError):
+        return f"{endpoint} does not have it (if it was removed on purpose, restart skep)"
+    return next((f"{endpoint} {say}" for text, say in _ADVICE.items() if text in str(error)), str(error))
