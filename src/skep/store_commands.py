@@ -3,7 +3,7 @@
 import asyncio
 import secrets
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -11,17 +11,26 @@ from pathlib import Path
 from skep.clock import BootClock
 from skep.controller.election import POLL_S, Election
 from skep.controller.term import Term, TermStore
+from skep.infrakit.remote_plugins import ON_ONE_HOST
 from skep.logs import configure
 from skep.model.dataclass import dataclass
-from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, UnavailableError
-from skep.model.leadership import Candidate, Host
+from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
+from skep.model.leadership import Candidate, Home, Host
 from skep.model.nodes import GROUP_LABEL
-from skep.model.spec import Key, Kind
+from skep.model.spec import GroupSpec, Key, Kind
 from skep.ports import Fence, SharedStore, Store
 from skep.settings import Settings
 from skep.settings.store import StoreLocation, store_location, swarm_fault
 from skep.store import backup, copy
-from skep.store.documents import CLOSED_PATH, homes_of_copied_groups, spec_path
+from skep.store.documents import (
+    CLOSED_PATH,
+    SpecDocument,
+    decode,
+    home_path,
+    homes_of_copied_groups,
+    spec_of,
+    spec_path,
+)
 from skep.store.sqlite import SqliteStore
 from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
 from skep.stores import lock_state_dir, open_shared, store_managers
@@ -93,12 +102,14 @@ async def _read(settings: Settings) -> copy.Documents:
 
 @dataclass(frozen=True, slots=True)
 class Moved:
-    """The result of a copy."""
+    """The result of a copy. `homes` maps the names of servers to the groups that live on their hosts."""
 
     source: str
     target: str
     specs: int
     documents: int
+    is_shared: bool
+    homes: dict[str, list[str]]
 
 
 def copy_store(settings: Settings, source: str, target: str, *, force: bool = False) -> Moved:
@@ -138,7 +149,24 @@ async def _copy_store(source: Settings, target: Settings, home: Path, force: boo
         documents = await copy.move(
             origin, destination, lambda paths: homes_of_copied_groups(paths, host) if host else {}, force=force
         )
-    return Moved(origin.name, destination.name, copy.count_specs(documents), len(documents))
+    is_shared = target.store.kind != "sqlite"
+    homes = _groups_by_home(documents, source.server_name if source.store.kind == "sqlite" else "")
+    return Moved(origin.name, destination.name, copy.count_specs(documents), len(documents), is_shared, homes)
+
+
+def _groups_by_home(documents: copy.Documents, single_server: str) -> dict[str, list[str]]:
+    """The groups that live on one host, by server. Those of a SQLite store belong to `single_server`."""
+    homes: dict[str, list[str]] = {}
+    for path in sorted(path for path in documents if path.startswith(f"spec/{Kind.GROUP}/")):
+        with suppress(SkepError):  # an unreadable document must not fail a finished copy
+            key = Key.parse(path.removeprefix("spec/"))
+            stored = documents.get(home_path(key))
+            home = decode(Home, stored) if stored else Home(Host("", single_server), is_presumed=True)
+            spec = spec_of(decode(SpecDocument, documents[path]).spec)
+            stays = not home.is_presumed or (isinstance(spec, GroupSpec) and spec.instance.plugin in ON_ONE_HOST)
+            if stays and home.host.name:
+                homes.setdefault(home.host.name, []).append(key.name)
+    return homes
 
 
 def _check_target(source: StoreLocation, target: StoreLocation) -> None:

@@ -12,12 +12,14 @@ import pytest
 
 from skep import store_commands
 from skep.model.errors import RefusedError, UnavailableError
-from skep.model.leadership import Candidate, Home, Lease
+from skep.model.leadership import Candidate, Home, Host, Lease
+from skep.model.spec import Allocation, GroupSpec, PluginRef
 from skep.ports import SharedStore, Store
 from skep.settings import Settings
+from skep.specs.canonical import to_json
 from skep.store import copy
 from skep.store.backup import read_store
-from skep.store.documents import decode, require_open
+from skep.store.documents import SpecDocument, decode, encode, require_open, spec_path
 from skep.store.memory import MemoryStore
 from skep.store.replicated import ReplicatedStore
 from skep.store.sqlite import SqliteStore
@@ -189,6 +191,35 @@ def test_a_copy_ties_groups_to_their_host_and_frees_the_lease(state: Path, share
     assert decode(Home, copied.pop("home/group/g")).host.id == host_id(state)
     assert copied == STATE | {"spec/group/g": b"g", PEERS_DOCUMENT: b"theirs"}
     assert shared.replicas.head.lease.holder is None
+
+
+def groups_of(**plugins: str) -> dict[str, bytes]:
+    specs = (
+        GroupSpec(name, Allocation(1), PluginRef(one), PluginRef("flavor-vanilla")) for name, one in plugins.items()
+    )
+    return {spec_path(spec.key): encode(SpecDocument(spec.key, "uid", 1, False, to_json(spec), ())) for spec in specs}
+
+
+def test_a_copy_to_a_file_names_the_groups_on_one_host(shared: Shared, tmp_path: Path) -> None:
+    homes = {"one": "a", "two": "a", "own": "b", "freed": "c"}
+    shared.put(groups_of(one="instance-file", two="instance-docker", own="foreign", cloud="instance-libcloud"))
+    shared.put({f"home/group/{group}": encode(Home(Host(f"id-{name}", name))) for group, name in homes.items()})
+    assert skep("store", "copy", ETCD, f"{tmp_path}/new/").err.splitlines()[-3:] == [
+        "The machines of groups one, two live on server a.",
+        "The machines of group own live on server b.",
+        f"Run `skep serve --store {tmp_path}/new/skep.db --state-dir DIR` on that server's host, with its state "
+        "directory as DIR. Otherwise skep creates these machines again.",
+    ]
+
+
+@pytest.mark.parametrize(("target", "advice"), [("new/", "creates these machines again"), (ETCD, "until it has led")])
+def test_a_copy_of_a_file_names_the_server_of_its_groups(
+    state: Path, shared: Shared, monkeypatch: pytest.MonkeyPatch, target: str, advice: str
+) -> None:
+    monkeypatch.chdir(state.parent)
+    sqlite_with(state / "skep.db", groups_of(here="instance-file", cloud="instance-libcloud"))
+    *_, where, what = skep("store", "copy", state, target, "--server-name", "a", "-o", "json").err.splitlines()
+    assert (where, advice in what) == ("The machines of group here live on server a.", True)
 
 
 def test_commands_refuse_a_store_that_has_moved(state: Path, shared: Shared, tmp_path: Path) -> None:

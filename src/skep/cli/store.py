@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
-from skep.cli.output import ServerErrors, emit
+import sys
+
+from skep.cli.output import ServerErrors, emit, flush, plain
 from skep.cli.server import Flag, settings_of
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from skep.store_commands import Moved
 
 
 def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> None:
@@ -28,3 +34,22 @@ def copy(source: str, target: str, force: bool, form: str, **flags: Flag) -> Non
         f"Start skep with --store {done.target}. Servers now refuse {done.source}.",
     ]
     emit(view, form, lambda: lines)
+    flush()
+    sys.stderr.writelines(f"{plain(note)}\n" for note in _notes(done))
+
+
+def _notes(done: Moved) -> list[str]:
+    """Say where the groups on one host live, and how to keep their machines."""
+    notes = [
+        f"The machines of group{'s' * (len(groups) > 1)} {', '.join(groups)} live on server {server}."
+        for server, groups in done.homes.items()
+    ]
+    if not notes:
+        return []
+    if done.is_shared:
+        return [*notes, "They are managed only while that server leads. It goes by this name until it has led."]
+    return [
+        *notes,
+        f"Run `skep serve --store {done.target} --state-dir DIR` on that server's host, with its state directory as "
+        "DIR. Otherwise skep creates these machines again.",
+    ]
