@@ -110,7 +110,7 @@ async def test_another_leader_holds_the_groups_and_says_where_they_live(site: Si
     await site.converged()
     await site.lead("b")
     [[note], _] = await site.apply(of_plugin(workers(3)), workload(count=2))
-    assert note.startswith(elsewhere("workers"))
+    assert note.startswith(f"{elsewhere('workers')}. It may have a new name: its file host-id begins with id-a. ")
     await site.stays_idle()
 
     for view in await site.core.views():

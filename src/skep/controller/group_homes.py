@@ -42,8 +42,9 @@ class GroupHomes:
         name, is_namesake = home.host.name, home.host.name == self._host.name
         where = f"{name}, in another state directory than the leader's" if is_namesake else name
         return (
-            f"group {spec.id} {LIVES_ELSEWHERE} {where}. Run `skep leader take` on that server. If it is gone for "
-            f"good, run `skep group free {spec.id}` and apply the group again"
+            f"group {spec.id} {LIVES_ELSEWHERE} {where}. Run `skep leader take` on that server. It may have a new "
+            f"name: its file host-id begins with {home.host.id[:8]}. If it is gone for good, run "
+            f"`skep group free {spec.id}` and apply the group again"
         )
 
     async def of_cluster(self, cluster: str) -> str:
