@@ -340,6 +340,18 @@ def test_leader_names_faults_between_servers(
     assert (result.code, remark in result.out) == (code, True)
 
 
+def test_take_with_several_servers_lists_their_names(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    with scripted(tmp_path / "second", response(FOLLOWER)) as requests:
+        result = skep(("./first", "./second"), "leader", "take")
+    assert (result.code, [request.split()[0] for request in requests]) == (1, ["GET"])
+    assert result.err.splitlines() == [
+        "skep: name only the server that should lead:",
+        "  skep leader take --server ./first # name unknown, unreachable",
+        "  skep leader take --server ./second # b, follower",
+    ]
+
+
 def test_take_needs_exactly_one_server(server: Running, tmp_path: Path) -> None:
     assert "name only the server that should lead" in skep((server.path, tmp_path / "b"), "leader", "take").err
     assert json.loads(skep((server.path,), "leader", "take", "-o", "json").out)[0]["role"] == "leader"

@@ -39,7 +39,7 @@ def leader(client: Client, action: str | None, form: str) -> int:
     """
     servers = client.each()
     if action and len(servers) > 1:
-        raise Failure(f"name only the server that should lead, as in `skep leader take --server {servers[0].path}`")
+        raise Failure("\n".join(["name only the server that should lead:", *map(_choice, _ask_all(servers))]))
     views = _ask_all(servers) if len(servers) > 1 else [_ask(client, takes=bool(action))]
     if _conflict(views):
         time.sleep(SETTLE_S)
@@ -50,6 +50,12 @@ def leader(client: Client, action: str | None, form: str) -> int:
     if failure and form in {"json", "yaml"}:
         raise Failure(failure)
     return 1 if failure else 0
+
+
+def _choice(view: View) -> str:
+    """The command that makes this server the leader, and the server's name."""
+    name = view.get("server", "name unknown")
+    return "  " + plain(f"skep leader take --server {view['url']} # {name}, {view['role']}")
 
 
 def _ask(client: Client, *, takes: bool = False, **options: float) -> View:
