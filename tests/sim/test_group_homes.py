@@ -234,6 +234,24 @@ async def test_a_spec_that_the_leader_cannot_check_says_where_it_lives(site: Sit
 
 
 @simulated
+async def test_a_hold_ends_with_a_short_term_of_its_home_and_no_other(site: Site) -> None:
+    async def term(name: str) -> tuple[dict[str, float], list[str]]:
+        await site.lead(name)
+        await asyncio.sleep(15)
+        events = [one.reason for one in await site.core.events(0, 0) if one.reason in ("NeedsYou", "Resolved")]
+        return {problem.id: problem.since_s for problem in await site.core.problems()}, events
+
+    await swarm_on_a(site)
+    held, events = await term("b")
+    assert events == ["NeedsYou"] * len(held) != []
+    assert await term("c") == (held, events)
+    assert await term("a") == ({}, events + ["Resolved"] * len(held))
+    again, later = await term("b")
+    assert min(again.values()) > max(held.values())
+    assert later[2 * len(held) :] == events
+
+
+@simulated
 async def test_only_host_bound_groups_of_a_copied_store_stay(site: Site) -> None:
     await site.apply(managers(), of_plugin(workers(1)))
     await site.converged()

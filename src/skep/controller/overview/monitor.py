@@ -22,6 +22,7 @@ from skep.controller.repository import EventLog
 from skep.controller.views import Changes
 from skep.logs import log
 from skep.model.errors import SkepError
+from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ClusterSummary, NodeSummary, Overview, ProblemView
 from skep.model.spec import Key, Kind
 from skep.model.state import Role
@@ -78,6 +79,7 @@ class Monitor:
         self._watched_until_s, self._rest_s = -math.inf, TICK_S
         self._readers: dict[str, ClusterReader] = {}
         self._initial: Iterable[Key] = ()
+        self._is_passive = False
         self._readings: object = None
         self._groups: dict[Key, ObjectState] = {}
         self._objects: dict[Key, ObjectSummary] = {}
@@ -107,14 +109,15 @@ class Monitor:
                 async with asyncio.timeout(FIRST_READING_S):
                     for reader in list(self._readers.values()):
                         await reader.complete.wait()
-        if not was_watched or not since:
+        if not was_watched or not since or self._is_passive:
             await self._update_all()
         await self._feed.wait(since, wait_s)
         return self._feed.since(since, self._clock.wall_s())
 
     def expect(self, keys: Iterable[Key]) -> None:
-        """Name the existing objects, for a monitor that does not `run`."""
-        self._initial = tuple(keys)
+        """Queue new, changed or deleted objects for the next request, in a monitor that does not `run`."""
+        self._is_passive = True
+        self._changes.keys.update(dict.fromkeys(keys))
 
     async def _update_all(self) -> None:
         """Include the objects that were not reconciled since the start. Background updates wait for that."""
@@ -224,6 +227,9 @@ class Monitor:
 
     async def _record_events(self, store: Store) -> None:
         groups = {incident.node.id: incident.node.group for incident in self._incidents}
+        self._events.end_holds(
+            key.name for key, one in self._groups.items() if one.seen and LIVES_ELSEWHERE not in one.seen.observed.why
+        )
         if events := self._events.due(self._problems, groups, self._clock.monotonic_s()):
             for event in events:
                 self._event_log.report(event.key, event.reason, event.message)

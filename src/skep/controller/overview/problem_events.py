@@ -4,6 +4,7 @@ import math
 from collections.abc import Iterable, Mapping
 
 from skep.model.dataclass import dataclass
+from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ProblemView
 from skep.planner.object_problems import listing
 from skep.planner.problems import is_same_cause
@@ -76,6 +77,12 @@ class ProblemEvents:
         """Return the previous server's report of this problem, until it has been found again."""
         before = self._restored.get(problem.id)
         return before if before and is_same_cause(problem, before) else None
+
+    def end_holds(self, groups: Iterable[str]) -> None:
+        """Stop looking for the reported holds of `groups`. This server manages them, so it cannot find those again."""
+        for group in groups if self._restored else ():
+            hold = f"group {group} {LIVES_ELSEWHERE}"
+            self._restored = {id: before for id, before in self._restored.items() if hold not in before.error}
 
     @property
     def pending(self) -> bool:
