@@ -138,6 +138,19 @@ async def test_a_follower_that_lost_the_store_alone_still_forwards(a: Server, b:
     assert answer.json()["Count"] == 7
 
 
+async def test_terminals_and_changes_outlast_a_followers_loss_of_the_store(a: Server, b: Server) -> None:
+    opened, (calls, release) = await terminal(b), hold(a.plane, "scale")
+    change = asyncio.create_task(b.ask("POST", SCALE, {"count": 7}))
+    await seen(lambda: calls)
+    for step in (b.lose_store, lambda: vars(b).update(leader="a", store_error="", store_age_s=0.0)):
+        step()
+        assert (await b.ask("GET", WEB)).status == 200  # the gateway has seen the step
+        await opened.send_bytes(b"echo")
+        assert (await opened.receive(DEADLINE_S)).data == b"\x01echo"
+    release.set()
+    assert (await change).status == 200
+
+
 async def test_the_body_limit_applies_before_forwarding(a: Server, b: Server) -> None:
     answer = await b.ask("POST", "/submit", data=BytesIO(bytes(BODY_BYTES_MAX + 1)))
     assert (answer.status, answer.json()["reason"], a.forwarded) == (413, "TooLarge", [])

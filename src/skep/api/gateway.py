@@ -223,9 +223,9 @@ class Gateway:
             await self._serve_stale(call)
 
     async def _forward(self, call: Call, connect_s: float, *, accepts_stale: bool = False) -> Attempt | None:
-        """Forward to the lease's holder, until the leader changes. Returns None if no other server holds the lease."""
+        """Forward to the lease's holder, until the holder changes. Returns None if no other server holds the lease."""
         await self._keys.update()
-        address, changed = self._leadership.holder_address(), self._watch.next_change()
+        address, changed = self._leadership.holder_address(), self._watch.next_holder()
         if not address or call.gone.done():
             return None
         attempt = Attempt(call, address, self._keys.client, accepts_stale=accepts_stale)

@@ -28,7 +28,8 @@ class LeaderWatch:
     def __init__(self, leadership: Leadership) -> None:
         self._leadership = leadership
         self._seen: object = None
-        self._changed = asyncio.Event()
+        self._holder: object = None
+        self._changed, self._holder_changed = asyncio.Event(), asyncio.Event()
         self._leader_seen_s = self._store_worked_s = time.monotonic()
         self._renewals, self._proofs = 0, 0
         self._renewed_s = self._missed_s = -math.inf
@@ -68,9 +69,15 @@ class LeaderWatch:
         self._look()
         return self._changed
 
+    def next_holder(self) -> asyncio.Event:
+        """Like `next_change`, but ignores the lease's expiry: only this server may have lost the store."""
+        self._look()
+        return self._holder_changed
+
     async def close(self) -> None:
         self.is_closed = True
         self._changed.set()
+        self._holder_changed.set()
         self._polling.cancel()
         await asyncio.wait([self._polling])
 
@@ -90,4 +97,8 @@ class LeaderWatch:
         if (now := (view.term, view.leader, self.is_leading())) != self._seen and not self.is_closed:
             self._changed.set()
             self._seen, self._changed, self._missed_s = now, asyncio.Event(), -math.inf
+        holder = (view.term, self._leadership.holder_address(), self.is_leading())
+        if holder != self._holder and not self.is_closed:
+            self._holder_changed.set()
+            self._holder, self._holder_changed = holder, asyncio.Event()
         return view
