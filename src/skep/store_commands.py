@@ -2,6 +2,7 @@
 
 import asyncio
 import secrets
+import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import replace
@@ -32,7 +33,7 @@ from skep.store.documents import (
     spec_path,
 )
 from skep.store.sqlite import SqliteStore
-from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
+from skep.store.state_dir import KEY_FILE, StoredSecrets, holder_of, host_id
 from skep.stores import lock_state_dir, open_shared, store_managers
 
 LEASE_S = 15.0
@@ -52,6 +53,9 @@ async def leading(store: SharedStore, location: StoreLocation, command: str) -> 
     election = Election(store, clock, Candidate(command, process=secrets.token_hex(8)), LEASE_S)
     await election.refresh()
     first, terms = election.lease, list[Term]()
+    if first.holder is not None:
+        name = first.holder.name
+        sys.stderr.write(f"waiting up to {first.duration_s:g} s for the lease of {name} on {location} to expire\n")
 
     async def lead(term: Term) -> None:
         terms.append(term)
@@ -79,7 +83,10 @@ async def _held(settings: Settings, stack: AsyncExitStack, command: str) -> copy
     location = settings.store
     store: Store
     if location.kind == "sqlite":
-        store = SqliteStore(Path(location.name), "--state-dir")
+        path = Path(location.name)
+        if holder := holder_of(path.parent):
+            raise RefusedError(f"{path.parent} is in use by {holder}: stop it first")
+        store = SqliteStore(path, "--state-dir")
         stack.push_async_callback(store.close)
     else:
         shared = open_shared(settings, stack)

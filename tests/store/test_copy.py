@@ -234,7 +234,8 @@ def test_commands_refuse_a_store_that_has_moved(state: Path, shared: Shared, tmp
 def test_a_copy_refuses_stores_that_are_in_use(state: Path, shared: Shared) -> None:
     sqlite_with(state / "skep.db")
     running = SqliteStore(state / "skep.db")
-    assert "is in use by process" in refusal("store", "copy", state, ETCD)
+    error = refusal("store", "copy", state, ETCD)
+    assert ("is in use by process" in error, error.endswith(": stop it first\n")) == (True, True)
     asyncio.run(running.close())
     shared.put(STATE)
     shared.lead()
@@ -246,7 +247,8 @@ def test_a_copy_refuses_stores_that_are_in_use(state: Path, shared: Shared) -> N
 def test_a_copy_waits_out_the_lease_of_a_crashed_server(state: Path, shared: Shared) -> None:
     shared.put(STATE | {PEERS_DOCUMENT: b"theirs"})
     shared.lease(Lease(1, Candidate("alpha"), 0.1))
-    assert skep("store", "copy", ETCD, f"{state}/").code == 0
+    result = skep("store", "copy", ETCD, f"{state}/")
+    assert (result.code, f"waiting up to 0.1 s for the lease of alpha on {ETCD}" in result.err) == (0, True)
     running = SqliteStore(state / "skep.db")
     assert {one.key: one.value for one in asyncio.run(running.list(""))} == STATE
     asyncio.run(running.close())
