@@ -8,8 +8,10 @@ import pytest
 from skep.cli.client import socket_path, state_dir
 from skep.cli.commands import seconds
 from skep.cli.output import Failure, ServerErrors, Table, age, localised, moment
-from skep.cli.tables import ADVICE, PROBLEM_STATES, REASON_STATES
+from skep.cli.tables import ADVICE, PROBLEM_STATES, READY, REASON_STATES, REPLICAS
+from skep.controller.control_plane import UNOBSERVED
 from skep.model.errors import RefusedError, UnavailableError
+from skep.planner.messages import UNCOUNTED, UNREADABLE, UNSEEN
 from skep.settings import load
 
 
@@ -153,3 +155,10 @@ def test_a_bug_stays_a_bug() -> None:
         raise ZeroDivisionError
     with pytest.raises(ExceptionGroup), ServerErrors():
         raise ExceptionGroup("several", [RefusedError("one"), ZeroDivisionError()])
+
+
+@pytest.mark.parametrize(("message", "count"), [(UNOBSERVED, "?"), (UNCOUNTED, "?"), (UNREADABLE, "?"), (UNSEEN, "0")])
+def test_an_unknown_count_is_a_question_mark(message: str, count: str) -> None:
+    view = {"kind": "workload", "ready": 0, "desired": 4, "conditions": [{"message": message}]}
+    stack = view | {"kind": "stack", "conditions": [], "members": [{"detail": message, "running": 0, "wanted": 4}]}
+    assert [READY[1](view), READY[1](stack), REPLICAS[1](stack)] == [f"{count}/4"] * 3

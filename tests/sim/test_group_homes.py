@@ -2,15 +2,18 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from dataclasses import asdict
 from typing import Any
 
 import pytest
 
+from skep.cli import tables
 from skep.controller.control_plane import ControlPlane
 from skep.model.errors import InvalidError, RefusedError
 from skep.model.leadership import Host
 from skep.model.overview import Attention
 from skep.model.spec import Key, Kind
+from skep.model.views import KeyView
 from skep.ports import Versioned
 from skep.specs.parse import SourceFile
 from skep.store.documents import homes_of_copied_groups
@@ -37,6 +40,10 @@ def of_plugin(group: dict[str, Any], plugin: str = "instance-host") -> dict[str,
 
 def files(*documents: object) -> list[SourceFile]:
     return [SourceFile("sim", texts(documents))]
+
+
+def ready_column(view: KeyView) -> str:
+    return tables.READY[1](asdict(view))
 
 
 class Site:
@@ -117,6 +124,7 @@ async def test_another_leader_holds_the_groups_and_says_where_they_live(site: Si
         said = elsewhere("workers" if view.name == "workers" else "managers")
         assert any(said in condition.message for condition in view.conditions), in_short(view)
         assert not view.converged
+        assert ready_column(view) == f"?/{view.desired}"
     held = await site.core.view(WORKERS)
     assert (held.members, held.conditions[0].message) == ((), "the machines on another server cannot be counted")
     for plan in await site.core.plan(files(of_plugin(workers(0)), workload(count=1))):

@@ -163,16 +163,37 @@ STALE_S = 3.0
 LEADER = "leader"
 """The detail of the manager that leads its Swarm."""
 
+UNCOUNTED: tuple[str, ...] = (
+    "the number of running members is unknown",
+    "the replica count is unknown",
+    "cannot be counted",
+)
+"""Mark a condition of an object whose members were not listed, as in control_plane.py and planner/messages.py."""
+
+LIVES_ELSEWHERE = "lives on server"
+"""Marks a service whose Swarm only another server reaches, as in model/leadership.py."""
+
+
+def known(count: int, view: View) -> str:
+    """A count of the object's members, or `?` if the server could not list them. The API reports 0 in that case."""
+    texts, marks = [one["message"] for one in view["conditions"]], UNCOUNTED
+    if view["kind"] == "stack":
+        texts, marks = [one["detail"] for one in view["members"]], (*UNCOUNTED, LIVES_ELSEWHERE)
+    return "?" if not count and any(mark in text for text in texts for mark in marks) else str(count)
+
+
+def _replicas(stack: View) -> str:
+    running, wanted = (sum(one[field] for one in stack["members"]) for field in ("running", "wanted"))
+    return f"{known(running, stack)}/{wanted}"
+
+
 NAME: Column = ("NAME", lambda view: view["name"])
 KIND: Column = ("KIND", lambda view: view["kind"])
 ROLE: Column = ("ROLE", lambda view: view["role"])
 IMAGE: Column = ("IMAGE", lambda view: view["image"])
 CLUSTER: Column = ("CLUSTER", lambda view: view["cluster"])
-READY: Column = ("READY", lambda view: f"{view['ready']}/{view['desired']}")
-REPLICAS: Column = (
-    "REPLICAS",
-    lambda view: f"{sum(one['running'] for one in view['members'])}/{sum(one['wanted'] for one in view['members'])}",
-)
+READY: Column = ("READY", lambda view: f"{known(view['ready'], view)}/{view['desired']}")
+REPLICAS: Column = ("REPLICAS", _replicas)
 OUTDATED: Column = ("OUTDATED", lambda view: str(view["outdated"]))
 GENERATION: Column = ("GENERATION", lambda view: f"{view['observedGeneration']}/{view['generation']}")
 STATE: Column = ("STATE", lambda view: state_of(view).word)
@@ -352,7 +373,7 @@ def facts(view: View) -> list[str]:
         ("Cluster", view["cluster"]),
         ("Image", view["image"]),
         ("Stack", view.get("stack", "")),
-        ("Ready", f"{view['ready']} of {view['desired']}{unit} ({view['outdated']} outdated)"),
+        ("Ready", f"{known(view['ready'], view)} of {view['desired']}{unit} ({view['outdated']} outdated)"),
         ("Generation", _generation(view)),
         ("Observed", f"{age(view['observedAgeSeconds'])} ago" if view["observedAgeSeconds"] >= 0 else "not yet"),
         ("Endpoints", ", ".join(view["endpoints"])),
