@@ -25,3 +25,25 @@ def test_a_follower_has_specs_and_events_but_says_that_counts_are_unknown() -> N
         assert not follower.is_ready()
 
     run(scenario)
+
+
+def test_a_follower_shows_the_changes_since_the_start_of_the_term() -> None:
+    async def scenario() -> None:
+        sim = simulation(1)
+        async with sim.running() as leader:
+            follower = sim._build(Gate(sim.world, 0))
+            await follower.stand_by()
+            empty = await follower.overview()
+            await sim.apply(managers(), workload(count=2))
+            assert [view.observed_generation for view in await follower.views(Kind.WORKLOAD)] == [0]
+            await sim.converged(300)
+            assert [view.observed_generation for view in await follower.views(Kind.WORKLOAD)] == [1]
+            assert [service.id for service in (await follower.overview(empty.version)).services] == ["web"]
+            assert await follower.events(0, 0) == await leader.events(0, 0)
+
+            await sim.delete(workload())
+            await sim.until(lambda views: len(views) == 1, 300)
+            assert (await follower.overview()).services == ()
+            assert await follower.events(0, 0) == await leader.events(0, 0)
+
+    run(scenario)

@@ -212,6 +212,7 @@ class ControlPlane:
             world.clusters, world.static, self._drain_queue, self._groups_on, self.standing, world.clock
         )
         self.ready, self._is_standing_by = asyncio.Event(), False
+        self._known_versions: set[tuple[str, int]] = set()
 
     async def run(self, holder: str) -> None:
         """Acquire a leadership term and reconcile until cancelled.
@@ -252,10 +253,26 @@ class ControlPlane:
         """Answer queries from the store without reconciling, as a follower does. Use this instead of `run`."""
         self._is_standing_by = True
         await self._world.clusters.begin(0)
-        await self._event_log.load()
         self._records = RecordRepository(self._world.store, self._world.clock, 0)
         self._create_reconcilers(asyncio.TaskGroup(), self._records)
-        self._monitor.expect(document.key for document in await self._catalog.load())
+        await self._catalog.load()
+
+    async def _catch_up(self) -> None:
+        """On a follower, invalidate the views and summaries of the objects that the leader has written since."""
+        if not self._is_standing_by:
+            return
+        store = self._world.store
+        await self._world.clusters.begin(0)
+        versions = {(one.key, one.version) for prefix in ("spec/", "record/") for one in await store.list(prefix)}
+        changed = {Key.parse(path.partition("/")[2]) for path, _ in versions ^ self._known_versions}
+        for document in await self._catalog.list() if changed else ():  # stacks and their workloads show each other
+            if document.key.kind is Kind.STACK or (document.owner and Key(Kind.STACK, document.owner.stack) in changed):
+                changed.add(document.key)
+        keys = sorted(changed, key=str)
+        self._monitor.expect(keys)
+        for key in keys:
+            self._view_cache.gone(key)
+        self._known_versions = versions
 
     async def _check_cluster_names(self) -> None:
         both = sorted((await self._formed_clusters()) & set(self._world.static.names()))
@@ -616,6 +633,7 @@ class ControlPlane:
 
     async def listed(self, kind: Kind | None = None, fresh: bool = False) -> Listed:
         """Return the objects' cached views. With `fresh`, reconcile stale objects first."""
+        await self._catch_up()
         documents = await self._catalog.list(kind)
         if fresh:
             await self._refresh(*(d.key for d in documents))
@@ -641,6 +659,7 @@ class ControlPlane:
 
     async def view(self, key: Key) -> KeyView:
         """Return the fresh, detailed status of one object."""
+        await self._catch_up()
         document = await self._catalog.require(key)
         await self._refresh(key)
         if key.kind is Kind.STACK:
@@ -722,18 +741,25 @@ class ControlPlane:
         """Return the events after `since`, optionally of one key. Waits up to `wait_s` for the first."""
         clock = self._world.clock
         deadline_s = clock.monotonic_s() + wait_s
-        while not (found := self._event_log.since(since, key)) and clock.monotonic_s() < deadline_s:
+        while not (found := await self._events_since(since, key)) and clock.monotonic_s() < deadline_s:
             since = max(since, self._event_log.newest)  # search each event only once
             await clock.sleep(0.1)
         return found
+
+    async def _events_since(self, since: int, key: str) -> tuple[Event, ...]:
+        if self._is_standing_by:
+            await self._event_log.load()
+        return self._event_log.since(since, key)
 
     # --- Overview
 
     async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
         self._require_records()
+        await self._catch_up()
         return await self._monitor.overview(since, wait_s)
 
     async def problems(self) -> tuple[ProblemView, ...]:
+        await self._catch_up()
         return await self._monitor.problems()
 
     async def _object_state(self, key: Key) -> ObjectState | None:
@@ -777,6 +803,7 @@ class ControlPlane:
     # --- Clusters
 
     async def clusters(self) -> tuple[ClusterView, ...]:
+        await self._catch_up()
         names = await self._world.clusters.names()
         return tuple(await asyncio.gather(*(self._cluster_view(name) for name in names)))
 

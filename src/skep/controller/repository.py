@@ -640,15 +640,17 @@ class EventLog:
         self._store, self._clock, self._kept = store, clock, kept
         self._events: deque[Event] = deque(maxlen=kept)
         self._unwritten: deque[Event] = deque(maxlen=kept)
-        self._next = 1
+        self._next, self._loaded_path = 1, ""
         self._writing = False
 
     async def load(self) -> None:
-        """Load the stored events and continue their numbering. Skips unreadable events."""
-        for stored in (await self._store.list("event/"))[-self._kept :]:
+        """Load the events stored since the last call, and continue their numbering. Skips unreadable events."""
+        listed = await self._store.list("event/")
+        loaded = bisect_right(listed, self._loaded_path, key=lambda stored: stored.key)
+        for stored in listed[loaded:][-self._kept :]:
             with suppress(RefusedError):
                 self._events.append(decode(Event, stored.value))
-            self._next = int(stored.key.removeprefix("event/")) + 1
+            self._next, self._loaded_path = int(stored.key.removeprefix("event/")) + 1, stored.key
 
     def say(self, key: Key | str, reason: str, message: str) -> Event:
         event = Event(self._next, self._clock.wall_s(), str(key), reason, shortened(message, MESSAGE_MAX))
