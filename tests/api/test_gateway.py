@@ -14,7 +14,7 @@ from typing import Any
 import aiohttp
 import pytest
 
-from skep.api import leader_routes, leader_watch
+from skep.api import gateway, leader_routes, leader_watch
 from skep.api.gateway import Waits
 from skep.api.peer_keys import PeerKeys
 from skep.api.server import BODY_BYTES_MAX
@@ -333,6 +333,35 @@ async def test_a_follower_does_not_wait_for_a_live_leader_that_it_cannot_reach(
         )
         assert (read.headers["skep-stale"], read.headers["skep-leader"]) == ("0", "a")
         assert (await c.ask("GET", "/v1/leader")).json()["leaderError"] == fault
+
+
+async def test_arrived_requests_end_when_the_leader_falls_silent(
+    a: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    faults, probes = [""], []
+
+    async def probe(*_: object) -> str:
+        probes.append(faults[-1])
+        return faults[-1]
+
+    monkeypatch.setattr(gateway, "probe", probe)
+    monkeypatch.setattr(gateway, "GRACE_S", 0)
+    calls, release = hold(a.plane, "view")
+    async with serving("c", tmp_path, replace(PATIENT, probe_s=0.05)) as c:
+        c.follow(a)
+        asked = asyncio.gather(c.ask("GET", WEB), c.ask("POST", SCALE, {"count": 7}))
+        await seen(lambda: len(calls) == 2)
+        c.gateway._watch.note_contact(is_reached=False)  # another request has failed once
+        await renewing(c, asyncio.create_task(seen(lambda: probes)))
+        assert c.running == 2, "a slow leader that responds to the probe is waited for"
+
+        faults.append("it does not respond")
+        c.gateway._watch.note_contact(is_reached=False)
+        await renewing(c, asked)
+        read, change = await asked
+    release.set()
+    assert ("skep-stale" in read.headers, change.status, a.forwarded.count(SCALE)) == (True, 503, 1)
+    assert "the outcome is unknown" in change.json()["error"]
 
 
 async def test_a_starting_leader_is_waited_for_while_it_renews(

@@ -6,6 +6,7 @@ request has not arrived, and may send it elsewhere.
 
 import asyncio
 import os
+import socket
 import ssl
 import string
 from collections.abc import Container
@@ -34,14 +35,20 @@ STARTING = "skep-starting"
 """Comes with MISDIRECTED from a server that has won the lease, and is about to lead."""
 
 SILENCE_S = 75.0
-"""Ends a read or a terminal if the network drops its connection. Longer than any long poll, heartbeat or ping."""
+"""Ends a read or a terminal that receives nothing. Longer than any long poll, heartbeat or ping."""
+
+KEEPALIVE_S, UNACKNOWLEDGED_S = 1, 5
+"""The interval of TCP keepalives, and how long the other host may ignore them or a request's data.
+
+Its kernel acknowledges both, however busy the server is.
+"""
 
 _PASSED = (b"content-type", b"last-event-id")
 """The only request headers that routes read. Keys and forged identities stay behind."""
 
 _DROPPED = (b"connection", b"transfer-encoding")
 
-_NOT_LEADING = "the server there does not lead"
+NOT_LEADING = "the server there does not lead"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +86,7 @@ class Attempt:
     """
 
     def __init__(self, call: Call, address: str, context: ssl.SSLContext, *, accepts_stale: bool) -> None:
-        self._call, self._address, self._context = call, address, context
+        self._call, self.address, self._context = call, address, context
         state = call.scope["state"]
         self._headers = {
             name.decode(): text.decode("latin-1") for name, text in call.scope["headers"] if name in _PASSED
@@ -99,15 +106,16 @@ class Attempt:
         tracing = aiohttp.TraceConfig()
         tracing.on_connection_create_end.append(self._on_connected)
         silence_s = SILENCE_S if self._call.is_repeatable else None
+        is_http = self._call.scope["type"] == "http"
         try:
             async with aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._context),
+                connector=aiohttp.TCPConnector(ssl=self._context, socket_factory=_watched_socket if is_http else None),
                 timeout=aiohttp.ClientTimeout(connect=connect_s, sock_read=silence_s),
                 skip_auto_headers=("Content-Type", "Accept-Encoding"),
                 trace_configs=[tracing],
                 middlewares=[self._send_once],
             ) as session:
-                await (self._request if self._call.scope["type"] == "http" else self._terminal)(session)
+                await (self._request if is_http else self._terminal)(session)
         except (_NoResponseError, aiohttp.ClientError, OSError, ValueError) as error:
             self.fault = _fault(error.__cause__ if isinstance(error, _NoResponseError) else error)
         finally:
@@ -136,11 +144,11 @@ class Attempt:
     def _url(self) -> URL:
         scope = self._call.scope
         path, query = scope["raw_path"].decode(), quote(scope["query_string"], string.punctuation)
-        return URL.build(scheme="https", authority=self._address, path=path, query_string=query, encoded=True)
+        return URL.build(scheme="https", authority=self.address, path=path, query_string=query, encoded=True)
 
     def _note_misdirected(self, headers: Container[str]) -> None:
         self.may_have_arrived, self.is_misdirected, self.is_starting = False, True, STARTING in headers
-        self.fault = "it is still starting" if self.is_starting else _NOT_LEADING
+        self.fault = "it is still starting" if self.is_starting else NOT_LEADING
 
     async def _request(self, session: aiohttp.ClientSession) -> None:
         """Only streams are relayed in parts. Another response is read whole, so a client never gets half of it."""
@@ -203,6 +211,16 @@ class Attempt:
                     await other.send_bytes(message["bytes"])
 
 
+def _watched_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+    """A socket that fails if the network drops its packets. Not for terminals: unread input would end them too."""
+    made = socket.socket(*address[:3])
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, KEEPALIVE_S)
+    made.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, UNACKNOWLEDGED_S * 1000)
+    return made
+
+
 async def probe(address: str, context: ssl.SSLContext, client: str, limit_s: float) -> str:
     """Why no leader responds at this peer address, or an empty string."""
     headers = {CLIENT: quote(client), ROLE: Role.VIEWER.value}
@@ -210,7 +228,7 @@ async def probe(address: str, context: ssl.SSLContext, client: str, limit_s: flo
         url = URL.build(scheme="https", authority=address, path=LEADER_PATH)
         async with asyncio.timeout(limit_s), aiohttp.ClientSession(headers=headers) as session:
             response = await session.get(url, ssl=context, allow_redirects=False)
-            return "" if (await response.json()).get("role") == "leader" else _NOT_LEADING
+            return "" if (await response.json()).get("role") == "leader" else NOT_LEADING
     except (aiohttp.ClientError, OSError, ValueError) as error:
         return _fault(error)
 

@@ -16,7 +16,7 @@ from starlette.websockets import WebSocket, WebSocketDisconnect
 
 from skep.api.control_plane_api import ControlPlaneApi
 from skep.api.errors import Incidents, Problem, on_http_error, problem_response
-from skep.api.forwarding import MISDIRECTED, STARTING, Attempt, Call
+from skep.api.forwarding import MISDIRECTED, NOT_LEADING, STARTING, Attempt, Call, probe
 from skep.api.leader_watch import LeaderWatch
 from skep.api.leadership import Leadership
 from skep.api.peer_keys import PeerKeys
@@ -240,18 +240,40 @@ class Gateway:
         if not running.cancelled():
             running.result()
             if not changed.is_set():
-                self._watch.note_contact(is_reached=attempt.may_have_arrived or attempt.is_starting)
+                self._watch.note_contact(is_reached=attempt.is_answered or attempt.is_starting)
         await attempt.finish()
         return attempt
 
     async def _await_attempt(self, attempt: Attempt, *ends: "asyncio.Event | asyncio.Future[Any]") -> None:
-        """Wait for one of the ends. Stops early if a live leader's address swallows the connection."""
-        earliest_s = time.monotonic() + self._waits.probe_s
-        while not await _first(*ends, timeout_s=None if attempt.may_have_arrived else RETRY_S):
+        """Wait for one of the ends. Stops early if the leader's address swallows the connection, or falls silent."""
+        probe_s = self._waits.probe_s
+        earliest_s = time.monotonic() + probe_s
+        while not attempt.may_have_arrived:
+            if await _first(*ends, timeout_s=RETRY_S):
+                return
             if attempt.is_answered or not attempt.may_have_arrived:
                 self._watch.note_contact(is_reached=attempt.is_answered)
-            if not attempt.may_have_arrived and time.monotonic() >= earliest_s and self._watch.is_cut_off():
+            if not attempt.may_have_arrived and time.monotonic() >= earliest_s and self._expects_no_hand_over():
                 return
+        while not await _first(*ends, timeout_s=probe_s):
+            if self._expects_no_hand_over():
+                probing = asyncio.create_task(self._is_unreachable(attempt.address))
+                try:
+                    await _first(*ends, probing)
+                    if not probing.done() or probing.result():
+                        return
+                finally:
+                    probing.cancel()
+
+    def _expects_no_hand_over(self) -> bool:
+        """Whether a request to a silent leader would wait in vain for this server to see another one."""
+        return self._watch.is_cut_off() or self._watch.is_store_lost()
+
+    async def _is_unreachable(self, address: str) -> bool:
+        """Ask on a new connection. A slow response, or an earlier failure of another request, proves nothing."""
+        fault = await probe(address, self._keys.client, self._leadership.view().server, self._waits.probe_s)
+        self._watch.note_contact(is_reached=not fault)
+        return fault not in ("", NOT_LEADING)
 
 
 _OUTCOME_UNKNOWN = (
