@@ -12,11 +12,10 @@ from pathlib import Path
 from skep.clock import BootClock
 from skep.controller.election import POLL_S, Election
 from skep.controller.term import Term, TermStore
-from skep.infrakit.remote_plugins import ON_ONE_HOST
 from skep.logs import configure
 from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
-from skep.model.leadership import Candidate, Home, Host
+from skep.model.leadership import ON_ONE_HOST, Candidate, Home, Host
 from skep.model.nodes import GROUP_LABEL
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.ports import Fence, SharedStore, Store

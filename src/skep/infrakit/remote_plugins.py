@@ -20,6 +20,7 @@ from skep.infrakit.rpc_client import DEADLINES, Deadline, Peer, RpcClient, witho
 from skep.logs import log
 from skep.model.errors import Fault, InvalidError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import RawJson
+from skep.model.leadership import ON_ONE_HOST
 from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
@@ -35,9 +36,6 @@ CHECKED_AT_ONCE = 256
 """Machines in one health check. A combo may have to ask another plugin about each within the call's timeout."""
 
 LOGICAL_ID_TAG = "infrakit.logical_id"
-
-ON_ONE_HOST = frozenset({"instance-docker", "instance-file", "instance-terraform", "instance-vagrant"})
-"""These names need no handshake: InfraKit's own programs, and those of earlier releases, do not say that they stay."""
 
 
 class _Remote:
