@@ -117,6 +117,7 @@ def delete_everything(skep: Skep) -> None:
     assert skep.views() == []
 
 
+@pytest.mark.slow
 def test_killed_while_it_removes_everything_it_leaves_nothing(crashing: World) -> None:
     skep = crashing.skep
     skep.apply(small(skep))

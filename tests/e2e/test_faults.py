@@ -141,6 +141,7 @@ def test_f4_a_creation_that_nobody_knows_the_end_of_is_looked_for_before_it_is_a
     assert asked_blindly(bench.proxy, began) == []
 
 
+@pytest.mark.slow
 def test_w35_an_engine_that_says_nothing_for_a_while_makes_no_doubles(bench: Bench) -> None:
     bench.skep.apply(web(4))
     before = set(bench.watch.running())

@@ -60,6 +60,7 @@ def test_a_swarm_and_its_machines_come_back_under_control(make_skep: MakeSkep, t
     assert machines_and_containers(skep.engine, skep.controller) == before
 
 
+@pytest.mark.slow
 def test_of_two_with_one_name_the_second_touches_nothing_of_the_first(host_engine: HostEngine, tmp_path: Path) -> None:
     """On a Swarm of the settings and on an Engine alone. What the first leaves behind is the second's."""
     with host_engine_of_a_swarm() as swarm:

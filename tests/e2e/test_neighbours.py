@@ -27,6 +27,7 @@ def test_removing_all_of_one_leaves_the_other_as_it_was(world: World, make_skep:
     assert world.skep.last_event() == last
 
 
+@pytest.mark.slow
 def test_taking_one_down_from_its_labels_alone_leaves_the_other_as_it_was(world: World, make_skep: MakeSkep) -> None:
     machines, containers, last = world.machines(), world.containers(), world.skep.last_event()
     other = World(make_skep())

@@ -67,6 +67,7 @@ def traffic(skep: Skep, service: str) -> Iterator[dict[str, int]]:
             told |= json.loads(client.stdout.read())
 
 
+@pytest.mark.slow
 def test_a_workload_scales_up_and_down(world: World) -> None:
     skep, before = world.skep, set(world.containers()["web"])
     with phase("web from 5 to 8"):
@@ -90,6 +91,7 @@ def test_a_group_scales_up_and_down_and_leaves_no_node(world: World) -> None:
     assert world.memberships() == {node["ID"] for node in world.nodes()}
 
 
+@pytest.mark.slow
 def test_a_new_image_is_rolled_out_without_a_new_machine(world: World) -> None:
     """Images to hold are changed in place: the running machines get them."""
     skep, machines = world.skep, world.machines()
@@ -125,6 +127,7 @@ def test_new_machines_and_a_new_image_in_one_apply_do_not_get_in_each_others_way
     assert before.isdisjoint(machine.name for machine in world.machines("workers"))
 
 
+@pytest.mark.slow
 def test_a_roll_of_the_only_manager_is_refused_with_the_reason(world: World) -> None:
     skep, machines, last = world.skep, world.machines(), world.skep.last_event()
     refused = skep.call("apply", "-f", "-", text=changed(quickstart(skep), "Memory: 1GiB", "Memory: 1100MiB", 2))

@@ -365,6 +365,7 @@ def test_plans_match_deploys_from_adoption_to_a_lost_state(swarm: World, tmp_pat
 # --- Order
 
 
+@pytest.mark.slow
 def test_a_deploy_keeps_its_order_when_the_server_is_killed(swarm: World, tmp_path: Path) -> None:
     migrate = service("until [ -e /done ]; do sleep 0.2; done", mode="replicated-job")
     web = service() | {"depends_on": {"migrate": {"condition": "service_completed_successfully"}}}

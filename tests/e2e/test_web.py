@@ -94,6 +94,7 @@ def status_of(page: Page, node: str) -> Locator:
     return page.locator(".node-names th", has=page.get_by_title(node)).locator(".node-status")
 
 
+@pytest.mark.slow
 def test_a_viewer_sees_a_machine_fail_and_heal_and_cannot_act(page: Page, world: World, errors: ConsoleErrors) -> None:
     open_page(page, world.skep, "--viewer")
     errors.allow("status of 403")
