@@ -32,7 +32,7 @@ def quick_imports() -> Iterator[None]:
 def _deferred_methods() -> Iterator[None]:
     """Dataclasses of the block compile each method but `__init__` at its first call. Most are never called.
 
-    From Python 3.13 on, this does nothing: a class's methods are compiled together there, which is faster.
+    From Python 3.13 on, this does nothing: a class's methods are compiled together there.
     """
     module = vars(dataclasses)
     if not (create := module.get("_create_fn")):

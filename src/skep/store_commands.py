@@ -143,20 +143,19 @@ def _home_of(settings: Settings, source: StoreLocation) -> Path:
 
 
 async def _copy_store(source: Settings, target: Settings, home: Path, force: bool) -> Moved:
+    is_from_file, is_shared = source.store.kind == "sqlite", target.store.kind != "sqlite"
     _check_target(source.store, target.store)
     copy.require_state(str(source.store), await _read(source))
     async with AsyncExitStack() as stack:
         origin = await _held(source, stack, "skep store copy")
         destination = await _held(target, stack, "skep store copy")
-        if source.store.kind == "sqlite" and (home / KEY_FILE).exists():
+        if is_from_file and (home / KEY_FILE).exists():
             await StoredSecrets.of(origin.store, home / KEY_FILE)
-        is_shared_now = source.store.kind == "sqlite" and target.store.kind != "sqlite"
-        host = _host(source, home) if is_shared_now else None
+        host = _host(source, home) if is_from_file and is_shared else None
         documents = await copy.move(
             origin, destination, lambda paths: homes_of_copied_groups(paths, host) if host else {}, force=force
         )
-    is_shared = target.store.kind != "sqlite"
-    homes = _groups_by_home(documents, source.server_name if source.store.kind == "sqlite" else "")
+    homes = _groups_by_home(documents, source.server_name if is_from_file else "")
     return Moved(origin.name, destination.name, copy.count_specs(documents), len(documents), is_shared, homes)
 
 

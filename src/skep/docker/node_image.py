@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import tarfile
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import IO
@@ -137,26 +138,28 @@ def example_entries() -> list[Entry]:
 
 def write_tar(entries: Sequence[Entry], out: IO[bytes]) -> None:
     """Writes an uncompressed tar stream. All timestamps are 0, so that it is reproducible."""
-    import tarfile  # noqa: PLC0415 - slow to import
-
     with tarfile.open(mode="w|", fileobj=out, format=tarfile.GNU_FORMAT) as tar:
         for entry in entries:
-            member = tarfile.TarInfo(entry.path)
-            member.mode = entry.mode
-            if entry.link:
-                member.type, member.linkname = tarfile.SYMTYPE, entry.link
-                tar.addfile(member)
-            elif entry.text is not None:
-                data = entry.text.encode()
-                member.size = len(data)
-                tar.addfile(member, io.BytesIO(data))
-            elif entry.source is not None:
-                with entry.source.open("rb") as file:
-                    member.size = entry.source.stat().st_size
-                    tar.addfile(member, file)
-            else:
-                member.type = tarfile.DIRTYPE
-                tar.addfile(member)
+            _add(tar, entry)
+
+
+def _add(tar: tarfile.TarFile, entry: Entry) -> None:
+    member = tarfile.TarInfo(entry.path)
+    member.mode = entry.mode
+    if entry.link:
+        member.type, member.linkname = tarfile.SYMTYPE, entry.link
+        tar.addfile(member)
+    elif entry.text is not None:
+        data = entry.text.encode()
+        member.size = len(data)
+        tar.addfile(member, io.BytesIO(data))
+    elif entry.source is not None:
+        with entry.source.open("rb") as file:
+            member.size = entry.source.stat().st_size
+            tar.addfile(member, file)
+    else:
+        member.type = tarfile.DIRTYPE
+        tar.addfile(member)
 
 
 # --- Images

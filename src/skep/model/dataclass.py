@@ -53,12 +53,13 @@ def _of_twin(cls: Any, name: str) -> Any:
     """The method of a standard dataclass that has the same fields."""
     fields = [(field.name, field.type, copy.copy(field)) for field in dataclasses.fields(cls)]
     namespace = {"__doc__": "A twin.", "__module__": cls.__module__}
-    options: dict[str, Any] = {option: option == _OPTIONS[name] for option in ("init", *_OPTIONS.values())}
-    return vars(dataclasses.make_dataclass(cls.__name__, fields, namespace=namespace, frozen=True, **options))[name]
+    options: dict[str, Any] = {option: option == _OPTIONS[name] for option in _OPTIONS.values()}
+    twin = dataclasses.make_dataclass(cls.__name__, fields, namespace=namespace, init=False, frozen=True, **options)
+    return vars(twin)[name]
 
 
 def _init(cls: Any) -> Any:
-    """Compiles `__init__` alone. A twin takes three times as long, and a server's start needs dozens of them."""
+    """Compiles `__init__` alone. A twin would also compile two unused methods, for dozens of classes at start-up."""
     scope: dict[str, Any] = {"_UNSET": object()}
     parameters, lines = ["self"], []
     for field in dataclasses.fields(cls):
