@@ -6,7 +6,7 @@ from typing import Literal
 
 from skep.model.dataclass import dataclass
 from skep.model.json import NULL, RawJson
-from skep.model.stack import ResolveImage, StackContents, StackOrigin
+from skep.model.stack import LeftField, ResolveImage, StackContents, StackOrigin
 
 Pairs = tuple[tuple[str, str], ...]
 """An immutable map of names to values."""
@@ -162,6 +162,7 @@ class Mount:
     """A volume, a folder of the node, or memory. `source` is empty for tmpfs and anonymous volumes.
 
     `driver`, `options` and `labels` apply when a node creates the volume. `size` and `mode` belong to tmpfs.
+    The data of a `disposable` volume may be lost.
     """
 
     type: MountType
@@ -176,6 +177,7 @@ class Mount:
     propagation: Propagation | None = None
     size: int = 0
     mode: int = 0
+    disposable: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -338,6 +340,7 @@ class WorkloadSpec:
     `cluster` is empty where there is only one. `command` replaces the image's entrypoint, `args` its command.
     With `mode` global there is one container on each node and `count` is not used.
     `attachments` has an entry for each of `networks` that has aliases or options.
+    `leave` names the fields that another tool owns.
     """
 
     name: str
@@ -394,6 +397,7 @@ class WorkloadSpec:
     security_options: tuple[str, ...] = ()
     pid_mode: Literal["host"] | None = None
     ipc_mode: Literal["host", "private", "shareable", "none"] | None = None
+    leave: tuple[LeftField, ...] = ()
     stack: StackOrigin | None = None
 
     @property

@@ -17,6 +17,9 @@ UNSUPPORTED = "Unsupported"
 
 ResolveImage = Literal["always", "changed", "never"]
 
+LeftField = Literal["image", "replicas"]
+"""A field of a service that another tool may own."""
+
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
@@ -25,6 +28,20 @@ class Dependency:
     service: str
     condition: Literal["started", "healthy", "completed"] = "started"
     required: bool = True
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceOptions:
+    """The `x-skep` settings of a service and its volumes. They enter no request and no fingerprint.
+
+    leave: the fields that skep does not repair.
+    rollback: with `keep`, a rollback of the stack leaves the service as it is.
+    disposable: the full names of the volumes whose data may be lost.
+    """
+
+    leave: tuple[LeftField, ...] = ()
+    rollback: Literal["restore", "keep"] = "restore"
+    disposable: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +56,7 @@ class StackService:
     body: JsonObject = field(repr=False)
     depends_on: tuple[Dependency, ...] = ()
     engine_only: JsonObject = field(default_factory=dict)
+    options: ServiceOptions = ServiceOptions()
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +93,7 @@ class StackOrigin:
     A Swarm gets `body` instead of a spec rendered from the workload's fields. Swarm restarts tasks even if a template
     differs only in empty parts, so only Docker's exact form lets skep and Docker take over from each other.
 
-    The workload's other fields, except its count and cluster, are derived from `body` and `engine_only`.
+    The workload's other fields, except its count and cluster, are derived from `body`, `engine_only` and `options`.
     """
 
     stack: str
@@ -83,3 +101,4 @@ class StackOrigin:
     body: JsonObject = field(repr=False, hash=False)
     resolve_image: ResolveImage = "always"
     engine_only: JsonObject = field(default_factory=dict, hash=False)
+    options: ServiceOptions = ServiceOptions()

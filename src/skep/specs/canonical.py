@@ -30,7 +30,7 @@ from skep.model.spec import (
     StackSpec,
     WorkloadSpec,
 )
-from skep.model.stack import StackOrigin, StackService
+from skep.model.stack import ServiceOptions, StackOrigin, StackService
 from skep.specs import stack
 from skep.specs.json_reader import Shape, read_json
 from skep.specs.parse import ParsedSpec, spec_of
@@ -124,13 +124,17 @@ def _stack_service(spec: WorkloadSpec, origin: StackOrigin) -> bytes:
         "Body": origin.body,
         "EngineOnly": origin.engine_only,
     }
+    if options := stack.options_document(origin.options):
+        stored["Options"] = options
     return json.dumps({"StackService": stored}, sort_keys=True, separators=(",", ":")).encode()
 
 
 def _read_stack_service(text: bytes) -> WorkloadSpec:
     try:
         stored = json.loads(text)["StackService"]
-        service = StackService(stored["Service"], stored["Body"], engine_only=stored["EngineOnly"])
+        written = stored.get("Options", {}).items()
+        given: dict[str, Any] = {name.lower(): tuple(one) if isinstance(one, list) else one for name, one in written}
+        service = StackService(stored["Service"], stored["Body"], (), stored["EngineOnly"], ServiceOptions(**given))
         spec = workload_of(service, stored["Stack"], stored["Cluster"], stored["ResolveImage"])
         return replace(spec, count=int(stored["Count"]))
     except (ValueError, KeyError, TypeError) as error:
@@ -273,6 +277,8 @@ def stack_summary(spec: StackSpec, hide: Callable[[str], str] | None = None) -> 
         workload = workload_of(service, spec.name, "", spec.resolve_image)
         order = summary["Services"][service.name].get("DependsOn")
         shown = _object(_workload(workload, hide) if hide else workload, WorkloadDocument)
+        if service.options.rollback == "keep":
+            shown["OnRollback"] = "keep"
         summary["Services"][service.name] = shown | ({"DependsOn": order} if order else {})
     for section in ("Networks", "Configs", "Secrets"):
         for body in summary.get(section, {}).values():

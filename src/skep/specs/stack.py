@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from skep.model.json import Json, JsonObject
 from skep.model.spec import StackSpec
-from skep.model.stack import StackData, StackService
+from skep.model.stack import ServiceOptions, StackData, StackService
 
 
 def request_text(spec: StackSpec) -> str:
@@ -41,7 +41,14 @@ def document(spec: StackSpec, *, with_content: bool = False) -> JsonObject:
 
 def _service(service: StackService) -> JsonObject:
     dependencies = {one.service: {"Condition": one.condition, "Required": one.required} for one in service.depends_on}
-    return _nonempty(Spec=service.body, DependsOn=dependencies, EngineOnly=service.engine_only)
+    options = options_document(service.options)
+    return _nonempty(Spec=service.body, DependsOn=dependencies, EngineOnly=service.engine_only, Options=options)
+
+
+def options_document(options: ServiceOptions) -> JsonObject:
+    """A service's options without their defaults."""
+    rollback = "" if options.rollback == "restore" else options.rollback
+    return _nonempty(Leave=options.leave, Rollback=rollback, Disposable=options.disposable)
 
 
 def _data(data: StackData, with_content: bool) -> JsonObject:

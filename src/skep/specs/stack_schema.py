@@ -11,7 +11,16 @@ import msgspec
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.json import JsonObject, value_at
 from skep.model.spec import StackSpec
-from skep.model.stack import NAMESPACE_LABEL, Dependency, ResolveImage, StackContents, StackData, StackService
+from skep.model.stack import (
+    NAMESPACE_LABEL,
+    Dependency,
+    LeftField,
+    ResolveImage,
+    ServiceOptions,
+    StackContents,
+    StackData,
+    StackService,
+)
 from skep.specs.json_reader import Lines, Node, string_fault
 from skep.specs.schema import Opaque, Properties
 from skep.specs.short_forms import name_fault
@@ -39,16 +48,29 @@ class DependencyPart(Properties):
     required: bool = True
 
 
+class OptionsPart(Properties):
+    """`Options` of a service."""
+
+    leave: tuple[LeftField, ...] = ()
+    rollback: Literal["restore", "keep"] = "restore"
+    disposable: tuple[str, ...] = ()
+
+    def spec(self) -> ServiceOptions:
+        return ServiceOptions(self.leave, self.rollback, self.disposable)
+
+
 class ServicePart(Properties):
     """An entry of `Services`."""
 
     spec: Body
     depends_on: dict[str, DependencyPart] = msgspec.field(default_factory=dict)
     engine_only: Body = "{}"
+    options: OptionsPart = OptionsPart()
 
     def service(self, name: str) -> StackService:
         dependencies = (Dependency(on, part.condition, part.required) for on, part in sorted(self.depends_on.items()))
-        return StackService(name, json.loads(self.spec), tuple(dependencies), json.loads(self.engine_only))
+        body, engine_only = json.loads(self.spec), json.loads(self.engine_only)
+        return StackService(name, body, tuple(dependencies), engine_only, self.options.spec())
 
 
 class DataPart(Properties):

@@ -37,7 +37,7 @@ from skep.model.spec import (
     Ulimit,
     WorkloadSpec,
 )
-from skep.model.stack import UNSUPPORTED, ResolveImage, StackOrigin, StackService
+from skep.model.stack import UNSUPPORTED, ResolveImage, ServiceOptions, StackOrigin, StackService
 from skep.specs.short_forms import scoped_label_fault
 from skep.specs.validation import INT64_MAX, read
 from skep.specs.workload import NANO, PROGRESS_DEADLINE_S, RESTART_WINDOW_S, WorkloadDocument
@@ -70,7 +70,7 @@ def workload_of(
     restart = _restart(task.get("RestartPolicy"), is_job=is_job)
     networks = [_network(one) for one in list_at(task, "Networks") or list_at(body, "Networks")]
     spec = replace(
-        _container(_text(body, "Name") or f"{stack}_{service.name}", task.get("ContainerSpec")),
+        _container(_text(body, "Name") or f"{stack}_{service.name}", task.get("ContainerSpec"), service.options),
         count=0 if is_global else _count(mode),
         cluster=cluster,
         mode="global" if is_global else "replicated",
@@ -87,7 +87,8 @@ def workload_of(
         restart=restart,
         updating=_updating(body.get("UpdateConfig"), is_job=restart.once),
         rollback=_rollback(body),
-        stack=StackOrigin(stack, service.name, body, resolve_image, service.engine_only),
+        leave=service.options.leave,
+        stack=StackOrigin(stack, service.name, body, resolve_image, service.engine_only, service.options),
     )
     spec = replace(spec, go_templates=True) if go_template_fields(spec) else spec
     return _with_engine_fields(spec, service.engine_only) if service.engine_only else spec
@@ -119,7 +120,7 @@ def _with_engine_fields(spec: WorkloadSpec, fields: JsonObject) -> WorkloadSpec:
 # --- The container
 
 
-def _container(name: str, container: Json) -> WorkloadSpec:
+def _container(name: str, container: Json, options: ServiceOptions) -> WorkloadSpec:
     variables = [variable.partition("=") for variable in _texts(container, "Env")]
     env = {variable: value if equals else None for variable, equals, value in variables}
     init, dns = value_at(container, "Init"), value_at(container, "DNSConfig")
@@ -132,7 +133,7 @@ def _container(name: str, container: Json) -> WorkloadSpec:
         env=tuple((variable, value) for variable, value in env.items() if value is not None),
         unset_env=tuple(variable for variable, value in env.items() if value is None),
         container_labels=_labels(container),
-        mounts=tuple(dict.fromkeys(map(_mount, list_at(container, "Mounts")))),
+        mounts=tuple(dict.fromkeys(_mount(one, options) for one in list_at(container, "Mounts"))),
         health_check=_health_check(value_at(container, "Healthcheck")),
         stop_grace_s=_seconds(container, "StopGracePeriod"),
         stop_signal=_text(container, "StopSignal"),
@@ -167,7 +168,7 @@ def _labels(parent: Json) -> Pairs:
     return tuple((name, value) for name, value in _pairs(parent, "Labels") if not scoped_label_fault(name))
 
 
-def _mount(mount: Json) -> Mount:
+def _mount(mount: Json, options: ServiceOptions) -> Mount:
     volume = value_at(mount, "VolumeOptions")
     return Mount(
         type=_choice(mount, "Type", get_args(MountType)) or "volume",
@@ -182,6 +183,7 @@ def _mount(mount: Json) -> Mount:
         propagation=_choice(value_at(mount, "BindOptions"), "Propagation", get_args(Propagation)),
         size=_number(mount, "TmpfsOptions", "SizeBytes"),
         mode=_number(mount, "TmpfsOptions", "Mode"),
+        disposable=_text(mount, "Source") in options.disposable,
     )
 
 

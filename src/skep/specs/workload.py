@@ -36,6 +36,7 @@ from skep.model.spec import (
     Rolling,
     WorkloadSpec,
 )
+from skep.model.stack import LeftField
 from skep.specs import short_forms
 from skep.specs.devices import DevicePart, GpusPart, expand_device, expand_gpus
 from skep.specs.runtime_options import (
@@ -319,6 +320,7 @@ _MOUNT_TYPES_BY_FIELD = {
     "Propagation": ("bind",),
     "Size": ("tmpfs",),
     "Mode": ("tmpfs",),
+    "Disposable": ("volume",),
 }
 
 
@@ -350,6 +352,7 @@ class MountPart(Properties, kw_only=True):
     propagation: Propagation | None = None
     size: ByteSize = 0
     mode: FileMode = 0
+    disposable: bool = False
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -378,6 +381,7 @@ class MountPart(Properties, kw_only=True):
             self.propagation,
             self.size,
             self.mode,
+            self.disposable,
         )
 
 
@@ -577,6 +581,7 @@ class WorkloadDocument(Properties, kw_only=True):
     security_options: tuple[SecurityOption, ...] = ()
     pid_mode: Literal["host"] | None = None
     ipc_mode: Literal["host", "private", "shareable", "none"] | None = None
+    leave: tuple[LeftField, ...] = ()
 
     @classmethod
     def check(cls, given: Mapping[str, object]) -> Iterator[Fault]:
@@ -655,6 +660,7 @@ class WorkloadDocument(Properties, kw_only=True):
             security_options=self.security_options,
             pid_mode=self.pid_mode,
             ipc_mode=self.ipc_mode,
+            leave=self.leave,
         )
 
 

@@ -51,7 +51,7 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
                 changes.append(ServicePlanView(live.name, "configured", fields))
             body, image = body_of(live.spec, networks), live_image(live.spec)
             images[name] = ServiceImage(name, image_of(body), image.reference, platforms=image.platforms)
-        services.append(StackService(name, body))
+        services.append(StackService(name, body, options=origin_of(workload).options))
     if not changes or any(foreign[one.name].update_state not in _FINISHED_UPDATES for one in changes):
         return None
     described = tuple(summary(stack.name, StackPlanView(tuple(changes))))

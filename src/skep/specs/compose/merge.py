@@ -4,7 +4,7 @@ from collections.abc import Callable, Hashable
 from typing import Any
 
 from skep.specs.compose.report import VALUES, Place, Report
-from skep.specs.compose.shapes import Section
+from skep.specs.compose.shapes import EXTENSION, Section
 
 OBJECT_KINDS = ("networks", "volumes", "configs", "secrets")
 FILE_BACKED = {"environment": "env_file", "labels": "label_file"}
@@ -40,6 +40,8 @@ class ComposeMerger:
         def top_level(kind: str, old: Any, new: Any) -> Any:
             if not isinstance(new, Section):
                 return old + new if kind == "include" else new
+            if kind == EXTENSION:
+                return self._section(old, new, (kind,))
             merge = self.service if kind == "services" else self._object
             return self._entries(old, new, lambda _, first, second: merge(first, second))
 
@@ -135,7 +137,7 @@ class DockerMerger(ComposeMerger):
         return merged
 
     def _value(self, old: Any, new: Any, path: Path, place: Place) -> Any:
-        if isinstance(new, Section) or path == ("devices",):
+        if isinstance(new, Section) or path[0] in ("devices", EXTENSION):
             return super()._value(old, new, path, place)
         if path[0] == "networks":
             if old and new == []:

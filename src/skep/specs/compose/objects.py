@@ -8,7 +8,7 @@ from skep.specs.compose.bodies import Namespace, is_external, omit_none, renamed
 from skep.specs.compose.host import Files
 from skep.specs.compose.merge import OBJECT_KINDS
 from skep.specs.compose.report import Report
-from skep.specs.compose.shapes import Section
+from skep.specs.compose.shapes import EXTENSION, Section
 
 DATA_NAME_MAX = 64
 DATA_KIB_LIMIT = {"configs": 1000, "secrets": 500}
@@ -25,7 +25,7 @@ def check_definitions(namespace: Namespace) -> None:
             if (kind, key) not in namespace.used and (kind not in _SOURCES or is_external(definition)):
                 report.warn(definition.place, "ignored: no service uses it")
             elif is_external(definition):
-                for setting in sorted(definition.places.keys() - {"name", "external"}):
+                for setting in sorted(definition.places.keys() - {"name", "external", EXTENSION}):
                     report.warn(definition.at(setting), "ignored: an external object is used as it is")
                 if definition.get("name") and definition["external"] is not True and definition["external"].get("name"):
                     report.error(definition.at("external"), "conflicts with name; write external: true")

@@ -1,6 +1,6 @@
 """Every key of a stack file: Docker's schema 3.13 and the additions of the Compose Specification."""
 
-from skep.specs.compose import scalars, short_syntax
+from skep.specs.compose import extension, scalars, short_syntax
 from skep.specs.compose.mounts import read_mount
 from skep.specs.compose.ports import read_ports
 from skep.specs.compose.report import Place
@@ -204,7 +204,7 @@ _REFUSED_KEYS = {  # Ignoring these would put data in the wrong place.
     "volumes_from": refused("define a volume in the top-level volumes and mount it in both services"),
 }
 SERVICE_KEYS = _STACK_KEYS | _COMPOSE_KEYS | _ENGINE_KEYS | _IGNORED_KEYS | _REFUSED_KEYS
-SERVICE = record(SERVICE_KEYS)
+SERVICE = record(SERVICE_KEYS | extension.ON_SERVICE)
 
 # --- The top level
 
@@ -229,9 +229,10 @@ STACK_FILE = record(
         "include": list_of(either(shorthand("path", _PATHS), _INCLUDE)),
         "services": named(SERVICE),
         "networks": named(record(_OBJECT | _DRIVER | _NETWORK), any_name=True),
-        "volumes": named(record(_OBJECT | _DRIVER)),
+        "volumes": named(record(_OBJECT | _DRIVER | extension.ON_VOLUME)),
         "configs": named(record(_OBJECT | _DATA | {"content": text})),
         "secrets": named(record(_OBJECT | _DATA | _DRIVER)),
         "models": ignored("only Docker Compose supports it"),
+        **extension.ON_FILE,
     }
 )

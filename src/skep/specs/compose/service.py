@@ -8,6 +8,7 @@ from skep.model.stack import IMAGE_LABEL, Dependency, StackService
 from skep.specs.compose import deploy
 from skep.specs.compose.bodies import Namespace, omit_empty, omit_none, renamed
 from skep.specs.compose.engine_only import engine_only
+from skep.specs.compose.extension import service_options
 from skep.specs.compose.mounts import mount_body
 from skep.specs.compose.ports import endpoint_spec
 from skep.specs.compose.report import Report
@@ -72,7 +73,7 @@ def stack_service(
         EndpointSpec=endpoint_spec(service, report),
     )
     extras = engine_only(service if restart_policy is None else service.without("restart"), gpus, report)
-    return StackService(name, body, depends_on, extras)
+    return StackService(name, body, depends_on, extras, service_options(service, namespace))
 
 
 def _container_spec(service: Section, namespace: Namespace) -> JsonObject:

@@ -10,6 +10,8 @@ from skep.specs.compose.report import CHARACTERS, VALUES, Place, Report
 from skep.specs.compose.scalars import go_spelling
 from skep.specs.compose.yaml_tree import OVERRIDE, RESET, Node
 
+EXTENSION = "x-skep"
+
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
 _TIMESTAMP = re.compile(r"\d{4}-\d\d?-\d\d?(?:[Tt ]\d\d?:\d\d?:\d\d?\S*)?")
 
@@ -193,6 +195,8 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
             if key in fields:
                 if child.value is not None or child.tag == RESET:
                     context.read_into(section, key, fields[key], child)
+            elif key == EXTENSION:
+                report.error(place.child(key, child.line), "belongs on a service, a top-level volume or the file")
             elif not key.startswith("x-"):
                 tell, message = (report.warn, "ignored: unknown key") if lenient else (report.error, "unknown key")
                 tell(place.child(key, child.line), message + report.suggest(key, fields))
