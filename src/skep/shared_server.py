@@ -13,6 +13,7 @@ from skep.api.server import shown_address
 from skep.assembly import Daemon, HostEngine, StoreAccess, assemble, check_host
 from skep.clock import BootClock
 from skep.controller.election import POLL_S, Election
+from skep.controller.repository import RESTORED_PATH
 from skep.controller.term import Term, TermStore
 from skep.logs import log
 from skep.model.errors import RefusedError, SkepError, UnavailableError
@@ -104,6 +105,9 @@ class SharedServer:
         store = TermStore(self._store, term)
         await require_open(store)
         await _other_clusters(self._settings, store)
+        if self._election.went_back:
+            await store.put(RESTORED_PATH, b"1")
+            self._election.went_back = False
         await store.put(SERVERS_PATH, encode(_agreed(self._settings)))
         if await self.peer_secret() is None:
             await store.put(PEERS_DOCUMENT, secrets.token_bytes(KEY_BYTES), version=0)

@@ -1,11 +1,15 @@
 """A backup is restored that is older than what runs: nothing is changed until the files are applied again."""
 
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
 import pytest
 
 from skep.controller.repository import RESTORED_PATH
 from skep.model.engine import StaticCluster
 from skep.model.spec import Key
 from skep.specs.parse import SourceFile
+from skep.store.documents import SpecDocument, decode, encode
 from skep.store.memory import MemoryStore
 from tests.sim.controller import Simulation, managers, simulation, texts, workers, workload
 from tests.sim.loop import run
@@ -15,14 +19,25 @@ WEB = workload(count=5)
 BEFORE = (managers(3), workers(2), WEB)
 
 
-async def backup(sim: Simulation) -> MemoryStore:
-    """As `skep backup` and `skep restore` have it."""
+async def snapshot(sim: Simulation) -> MemoryStore:
+    """A plain copy, as etcd's snapshots are. Nothing in it says that it was restored."""
     copy = MemoryStore()
     for one in await sim.store.list(""):
-        if not one.key.startswith("cluster/"):
-            await copy.put(one.key, one.value)
+        await copy.put(one.key, one.value)
+    return copy
+
+
+async def backup(sim: Simulation) -> MemoryStore:
+    """As `skep backup` and `skep restore` have it."""
+    copy = await snapshot(sim)
+    for one in await copy.list("cluster/"):
+        await copy.delete(one.key)
     await copy.put(RESTORED_PATH, b"1")
     return copy
+
+
+Copy = Callable[[Simulation], Awaitable[MemoryStore]]
+either_copy = pytest.mark.parametrize("take", [backup, snapshot])
 
 
 @pytest.mark.parametrize(
@@ -36,7 +51,8 @@ async def backup(sim: Simulation) -> MemoryStore:
     ],
     ids=["nothing", "more", "fewer", "other", "fewer others"],
 )
-def test_containers_on_engines_run_on(after: dict[str, object]) -> None:
+@pytest.mark.parametrize("take", [backup])
+def test_containers_on_engines_run_on(after: dict[str, object], take: Copy) -> None:
     async def main() -> None:
         sim = simulation(1)
         names = ("e1", "e2")
@@ -51,7 +67,7 @@ def test_containers_on_engines_run_on(after: dict[str, object]) -> None:
         async with sim.running():
             await sim.apply(WEB)
             await sim.converged(120)
-            copy = await backup(sim)
+            copy = await take(sim)
             await sim.apply(after)
             await sim.clock.sleep(30)
             await sim.converged(600)
@@ -89,7 +105,8 @@ def test_a_swarm_that_was_formed_anew_is_found() -> None:
 
 
 @pytest.mark.parametrize("is_confirmed", [False, True])
-def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool) -> None:
+@either_copy
+def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool, take: Copy) -> None:
     """Until then it is told why nothing is done, however often the server restarts."""
 
     async def main() -> None:
@@ -97,7 +114,7 @@ def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool) -> None:
         async with sim.running():
             await sim.apply(*BEFORE)
             await sim.converged(120)
-            copy = await backup(sim)
+            copy = await take(sim)
             await sim.apply(workload(count=7))
             await sim.clock.sleep(30)
             await sim.converged(120)
@@ -133,13 +150,14 @@ def test_retry_goes_back_to_what_the_backup_says(is_confirmed: bool) -> None:
     ids=["nothing", "more workers", "fewer workers", "other workers", "more managers", "more", "fewer", "other", "new"],
 )
 @pytest.mark.slow
-def test_what_came_after_it_runs_on(after: tuple[dict[str, object], ...]) -> None:
+@either_copy
+def test_what_came_after_it_runs_on(after: tuple[dict[str, object], ...], take: Copy) -> None:
     async def main() -> None:
         sim = simulation(1)
         async with sim.running():
             await sim.apply(*BEFORE)
             await sim.converged(120)
-            copy = await backup(sim)
+            copy = await take(sim)
             await sim.apply(*after)
             await sim.clock.sleep(30)
             await sim.converged(3000)
@@ -157,13 +175,14 @@ def test_what_came_after_it_runs_on(after: tuple[dict[str, object], ...]) -> Non
 
 
 @pytest.mark.parametrize(("image", "effect"), [("web:1", "replace"), ("web:2", "keep")], ids=["older", "newer"])
-def test_applying_either_file_ends_the_hold_as_planned(image, effect):
+@either_copy
+def test_applying_either_file_ends_the_hold_as_planned(image, effect, take):
     async def main():
         sim = simulation(1)
         async with sim.running():
             await sim.apply(*BEFORE)
             await sim.converged(120)
-            copy = await backup(sim)
+            copy = await take(sim)
             await sim.apply(workload(count=5, image="web:2"))
             await sim.converged(300)
         before, sim.store = there(sim), copy
@@ -174,5 +193,98 @@ def test_applying_either_file_ends_the_hold_as_planned(image, effect):
             await sim.apply(workload(count=5, image=image))
             await sim.converged(300)
             assert (there(sim) == before) == (effect == "keep")
+
+    run(main, 10_000.0)
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_a_snapshot_destroys_no_machine_of_a_group_that_has_grown(is_recreated: bool) -> None:
+    async def main() -> None:
+        sim = simulation(1)
+        async with sim.running():
+            await sim.apply(managers(1), workers(1))
+            await sim.apply(workers(2))
+            await sim.converged(120)
+            copy = await snapshot(sim)
+            if is_recreated:  # its generation starts again, below that of the snapshot
+                await sim.delete(workers(2))
+                await sim.until(lambda views: len(views) == 1, 300)
+            await sim.apply(workers(5))
+            await sim.converged(120)
+        before, sim.store = there(sim), copy
+        async with sim.running():
+            await sim.clock.sleep(900)
+            assert there(sim) == before
+            assert "`skep group retry workers`" in " ".join(why for view in await sim.views() for why in view.waiting)
+
+    run(main, 10_000.0)
+
+
+def test_an_update_that_a_snapshot_has_in_flight_is_not_resumed() -> None:
+    async def main() -> None:
+        sim = simulation(1)
+        async with sim.running() as core:
+            await sim.apply(managers(1), workload(count=1))
+            await sim.converged(120)
+            await sim.apply(workload(count=2))
+            copy = await snapshot(sim)
+            while not (await core.standing(Key.parse("workload/web"))).record.ledger.entries:
+                await sim.clock.sleep(0.001)
+                copy = await snapshot(sim)
+            await sim.converged(120)
+            await sim.apply(workload(count=4))
+            await sim.converged(120)
+        before, sim.store = there(sim), copy
+        async with sim.running():
+            await sim.clock.sleep(900)
+        assert there(sim) == before
+
+    run(main, 10_000.0)
+
+
+def test_the_hold_ends_although_the_members_are_ahead_of_the_clock() -> None:
+    async def main() -> None:
+        sim = simulation(1)
+        async with sim.running():
+            await sim.apply(managers(1), workload(count=1))
+            await sim.converged(120)
+        copy, stored = await snapshot(sim), await sim.store.get("spec/workload/web")
+        assert stored is not None
+        document = decode(SpecDocument, stored.value)
+        await sim.store.put(stored.key, encode(replace(document, spec_ms=document.spec_ms + 10**9)))
+        async with sim.running():
+            await sim.apply(workload(count=3))
+            await sim.converged(120)
+        sim.store = copy
+        async with sim.running():
+            await sim.clock.sleep(60)
+            assert sim.world.running("web") == 3
+            await sim.apply(workload(count=2))
+            await sim.converged(120)
+            assert sim.world.running("web") == 2
+
+    run(main, 10_000.0)
+
+
+def test_newer_members_that_match_the_snapshot_stop_counting_as_newer() -> None:
+    """Otherwise a later repair that removes a member would wait for the user."""
+
+    async def main() -> None:
+        sim = simulation(1)
+        async with sim.running():
+            await sim.apply(managers(1), workers(2))
+            await sim.converged(120)
+            copy = await snapshot(sim)
+            for size in ("large", None):
+                await sim.apply(workers(2, Size=size) if size else workers(2))
+                await sim.converged(600)
+            newest = await sim.store.get("spec/group/workers")
+        sim.store = copy
+        async with sim.running() as core:
+            await sim.converged(120)
+            document = await core.document(Key.parse("group/workers"))
+        assert newest is not None
+        assert document is not None
+        assert (document.generation, document.spec_ms) == (1, decode(SpecDocument, newest.value).spec_ms)
 
     run(main, 10_000.0)

@@ -22,7 +22,7 @@ from tests.sim.controller import Life, managers, simulation, texts, workload
 from tests.sim.loop import run
 from tests.sim.seeds import batches
 from tests.sim.stack_files import SHOP, request, service, shop, with_config
-from tests.sim.test_restored_backups import backup
+from tests.sim.test_restored_backups import Copy, either_copy
 
 WEB = Key(Kind.WORKLOAD, "shop_web")
 HEALTHY_DB, MIGRATED = Dependency("db", "healthy"), Dependency("migrate", "completed")
@@ -415,10 +415,11 @@ async def test_a_stack_can_be_deployed_again_while_it_is_being_deleted(it: Shop)
 
 
 @pytest.mark.parametrize("during_deploy", [False, True])
-def test_a_restored_backup_changes_nothing_until_the_next_deploy(during_deploy: bool) -> None:
+@either_copy
+def test_a_restored_backup_changes_nothing_until_the_next_deploy(during_deploy: bool, take: Copy) -> None:
     async def steps(it: Shop) -> None:
         await (it.send if during_deploy else it.deploy)(with_config("web"), site=b"one", prune=True)
-        copy = await backup(it.sim)
+        copy = await take(it.sim)
         await it.sim.converged(60)
         newer = with_config("web", "web:2"), service("new")
         await it.deploy(*newer, site=b"two")

@@ -47,6 +47,7 @@ class Election:
 
     `term`: this server's latest term, which may have ended.
     `responded_s`: the monotonic time of the store's last response, or None. `error`: why it has failed since.
+    `went_back`: the store went back in time, and no other server has led since. This server's next term resets it.
     """
 
     def __init__(self, store: SharedStore, clock: Clock, me: Candidate, lease_s: float) -> None:
@@ -54,7 +55,7 @@ class Election:
         self.lease, self._renewed_s = Lease(), clock.monotonic_s()
         self.term: Term | None = None
         self.responded_s: float | None = None
-        self.error = ""
+        self.error, self.went_back = "", False
         self._cannot_write = False
         """A full store still responds to reads, so its outage lasts until a server has written."""
         self._highest_term, self._not_before_s = 0, -math.inf
@@ -196,6 +197,8 @@ class Election:
     def _see(self, lease: Lease) -> None:
         if (lease.term, lease.renewals) < (self.lease.term, self.lease.renewals):
             self._start_over()
+        elif lease.term > self.lease.term and lease.holder not in (None, self.me):
+            self.went_back = False
         self._highest_term = max(self._highest_term, lease.term)
         if (lease.term, lease.holder, lease.renewals) != (self.lease.term, self.lease.holder, self.lease.renewals):
             self._renewed_s = self._clock.monotonic_s()
@@ -207,6 +210,7 @@ class Election:
     def _start_over(self) -> None:
         """The store has gone back in time. A leader's caches are void, but it may act until it notices that."""
         log.warning("the store was emptied or restored")
+        self.went_back = True
         self._not_before_s = self._clock.monotonic_s() + max(self.lease.duration_s, self._lease_s)
         if self.term is not None:
             self.term.end("the store was emptied or restored")

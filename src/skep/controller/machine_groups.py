@@ -433,6 +433,7 @@ def _desired(document: SpecDocument, spec: GroupSpec, place: Place) -> Desired:
         fingerprint=machine_identity.fingerprint(spec),
         role=place.role,
         removed=document.removed,
+        spec_ms=document.spec_ms,
     )
 
 
@@ -654,7 +655,7 @@ class GroupActuator:
             is_there = any(d.logical_id == group.lapsed for d in self._seen.values())
             lapsed = "" if is_there else group.lapsed
             await self._clusters.claim_bootstrap(group.place.cluster, entry.slot, lapsed)
-        spec = machine_identity.instance_spec(group.spec, entry)
+        spec = machine_identity.instance_spec(group.spec, entry, desired.spec_ms)
         if can(group.instance, Bootable):
             await advance(Phase.PROVISION)
             await self._boot(group, group.instance, spec, advance)

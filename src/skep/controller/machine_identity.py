@@ -13,6 +13,7 @@ from functools import lru_cache
 from skep.model.json import Json, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import GroupSpec, PluginRef, Spec
+from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Entry, Health, Life, Member, Role
 from skep.ports import FlavorPlugin, InstancePlugin, UpdatesInPlace, can
 from skep.specs.go_json import go_string
@@ -193,13 +194,14 @@ def max_unavailable(spec: GroupSpec, role: Role | None) -> int:
     return 0 if max_surge(spec) else 1
 
 
-def instance_spec(spec: GroupSpec, entry: Entry) -> InstanceSpec:
+def instance_spec(spec: GroupSpec, entry: Entry, spec_ms: int = 0) -> InstanceSpec:
     """Build the instance spec for a ledger entry."""
     tags = {
         GROUP_TAG: spec.id,
         CONFIG_TAG: entry.fingerprint,
         REPLACE_TAG: entry.replace_sha,
         REQUEST_TAG: entry.request,
+        **time_label(spec_ms),
     }
     return InstanceSpec(spec.instance.properties, tags, logical_id=entry.slot)
 
@@ -225,4 +227,5 @@ def member(
         detail=health.detail or description.detail,
         votes=description.votes and not health.dropped,
         node=health.node,
+        spec_ms=spec_ms_of(description.tags),
     )

@@ -24,13 +24,13 @@ from skep.controller import rounds
 from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
-from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, at_rest
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError
-from skep.model.plan import ActionKind, HostChange, Note, NoteKind, Plan, Reason
-from skep.model.spec import Key
+from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
+from skep.model.spec import Key, Kind
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
 from skep.planner.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
 from skep.planner.health import HealthTimers
@@ -344,6 +344,7 @@ class Reconciler:
             await self._event_log.flush()
             return ReconcileResult(resolved.poll_s, rested=True)
         self._note_losses(resolved, listed)
+        record = self._without_stale_actions(document, record, listed, before)
         if record.observed_generation != document.generation:
             record = replace(record, ledger=ledgers.forgive(record.ledger))
         observed, settled, outcomes = self._settle(desired, listed, record.ledger, before)
@@ -352,10 +353,12 @@ class Reconciler:
             if not (why := self._lingers(key)):
                 return await self._finish_deletion(document, world)
             desired = replace(desired, hold_removal=why)
-        differs = await self._differs_from_backup(desired, observed, settled.ledger)
+        differs = await self._differs_from_backup(document, desired, observed, settled.ledger)
         if differs:
-            desired = replace(desired, hold=backup_hold(key))
-        failed = why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
+            desired = replace(
+                desired, hold=backup_hold(Key(Kind.STACK, document.owner.stack) if document.owner else key)
+            )
+        failed = not differs and why_failed(desired, observed, settled.ledger, self._clock.monotonic_s())
         if failed and await self._failed_rollouts.answer(document, record, desired, failed):
             await self._event_log.flush()
             return ReconcileResult(recheck_after_s=0.0)
@@ -372,7 +375,7 @@ class Reconciler:
         desired, observed, record, key = state.desired, state.observed, resolved.record, resolved.desired.key
         plan = self._checked_plan(desired, observed, settled.ledger)
         if state.differs_from_backup:
-            kept = tuple(a for a in plan.actions if a.kind in (ActionKind.START, ActionKind.ADOPT))
+            kept = tuple(a for a in plan.actions if _keeps_members(a, desired))
             plan = replace(plan, actions=kept, notes=(Note(NoteKind.HELD, detail=desired.hold),))
         ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._new_request_id, self._clock.wall_s())
         updated = self._updated_record(record, desired, observed, plan, ledger)
@@ -477,18 +480,36 @@ class Reconciler:
             raise BugError(f"the plan for {desired.key} failed a safety check and was not carried out: {faults[0]}")
         return plan
 
-    async def _differs_from_backup(self, desired: Desired, observed: Observed, ledger: Ledger) -> bool:
-        """Whether the restored spec would change or remove members, which may be newer than the backup.
+    def _without_stale_actions(
+        self, document: SpecDocument, record: Record, listed: Observed, before: _ActionSnapshot
+    ) -> Record:
+        """When members first turn out to be newer than the store, drop the actions that it has in flight."""
+        seen = self._seen.get(document.key)
+        is_known = before.running or before.outcomes or (seen and _newest_ms(seen.observed) > document.spec_ms)
+        if is_known or _newest_ms(listed) <= document.spec_ms:
+            return record
+        log.warning("members are newer than their stored spec: the store went back in time", key=str(document.key))
+        return replace(record, ledger=at_rest(record.ledger))
+
+    async def _differs_from_backup(
+        self, document: SpecDocument, desired: Desired, observed: Observed, ledger: Ledger
+    ) -> bool:
+        """Whether the spec would change or remove members that are newer than it, or may be after a restore.
 
         Such a key waits for the user. Once a key matches its spec, it no longer counts as restored.
         """
-        if not await self._records.is_restored(desired.key, desired.generation):
+        newest_ms = _newest_ms(observed)
+        is_behind = newest_ms > document.spec_ms
+        if not (await self._records.is_restored(desired.key, desired.generation) or is_behind):
             return False
-        plan = self._checked_plan(desired, observed, ledger)
-        if any(a.reason in OLDER_SPEC or a.host not in (None, HostChange.ADOPT) for a in plan.actions):
+        self._catalog.note_time(newest_ms)
+        if any(_may_revert(action, desired) for action in self._checked_plan(desired, observed, ledger).actions):
             return True
         if is_converged(desired, observed, ledger):
             await self._records.confirm(desired.key)
+            if is_behind:
+                with suppress(ConflictError):  # a new generation has a later time anyway
+                    await self._catalog.set_time(document, newest_ms, self._records.term)
         return False
 
     def _updated_record(
@@ -584,6 +605,21 @@ def _log_counts(desired: Desired, observed: Observed, ledger: Ledger, plan: Plan
 def _sooner(one_s: float | None, other_s: float | None) -> float | None:
     waits = [s for s in (one_s, other_s) if s is not None]
     return min(waits) if waits else None
+
+
+def _newest_ms(observed: Observed) -> int:
+    return max((member.spec_ms for member in observed.members), default=0)
+
+
+def _keeps_members(action: Action, desired: Desired) -> bool:
+    """Whether the action leaves the members as they are. A stack adopts a service by sending its spec."""
+    return action.kind is ActionKind.START or (action.kind is ActionKind.ADOPT and not desired.stack)
+
+
+def _may_revert(action: Action, desired: Desired) -> bool:
+    if action.kind is ActionKind.ADOPT and desired.stack:
+        return True
+    return action.reason in OLDER_SPEC or action.host not in (None, HostChange.ADOPT)
 
 
 def backup_hold(key: Key) -> str:

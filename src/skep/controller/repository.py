@@ -73,11 +73,15 @@ LIVES_MAX = 100
 
 @dataclass(frozen=True, slots=True)
 class Author:
-    """The author of a change, its wall-clock time, and an optional reason."""
+    """The author of a change, its wall-clock time, and an optional reason.
+
+    `spec_ms` is set if the change only carries out an earlier request with this time, as a stack's deploy does.
+    """
 
     who: str
     when_s: float
     why: str = ""
+    spec_ms: int | None = None
 
 
 class SpecCatalog:
@@ -89,6 +93,7 @@ class SpecCatalog:
         self._listings: dict[str, tuple[Sequence[Versioned], tuple[SpecDocument, ...]]] = {}
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
         self._index, self._is_only_writer = WorkloadIndex(), False
+        self._seen_ms = 0
 
     async def get(self, key: Key) -> SpecDocument | None:
         stored = await self._store.get(spec_path(key))
@@ -205,7 +210,8 @@ class SpecCatalog:
             document = next_document(key, spec, before, uid=uid, adopt=adopt, resolve=resolve)
             revision = Revision(document.generation, author.who, author.when_s, spec, why=author.why, deploy=deploy)
             history = await self.extended_history(before, revision)
-            document = replace(document, history=history, owner=owner or (current.owner if current else None))
+            owner = owner or (current.owner if current else None)
+            document = replace(document, history=history, owner=owner, spec_ms=self._next_ms(before, author))
             await self._drop_home(key)  # a crash may have left it
             value = encode(document)
             self._index.add(document)  # a write without a response may still succeed
@@ -214,6 +220,22 @@ class SpecCatalog:
             if stored is None and before is not None:
                 await self._store.delete(freed_path(key))
             return document
+
+    def _next_ms(self, before: SpecDocument | None, author: Author) -> int:
+        """A user's request is later than the previous one and than all members, even if the clock was set back."""
+        before_ms = before.spec_ms if before else 0
+        if author.spec_ms is not None:
+            return max(before_ms, author.spec_ms)
+        self._seen_ms = max(int(author.when_s * 1000), before_ms + 1, self._seen_ms + 1)
+        return self._seen_ms
+
+    def note_time(self, spec_ms: int) -> None:
+        """Note the time that a member carries, so that the next request counts as newer."""
+        self._seen_ms = max(self._seen_ms, spec_ms)
+
+    async def set_time(self, before: SpecDocument, spec_ms: int, term: int) -> None:
+        """Give the spec the time of members that are newer but match it. Raises like `undo`."""
+        await self._replace(before, replace(before, spec_ms=spec_ms), term)
 
     def _lock(self, key: Key) -> asyncio.Lock:
         return self._locks.setdefault(key, asyncio.Lock())
@@ -272,6 +294,7 @@ class SpecCatalog:
         revision = Revision(generation, author.who, author.when_s, before.spec, removed=True, why=author.why)
         history = await self.extended_history(before, revision)
         document = replace(before, generation=generation, removed=True, history=history, fault="", leave=leave)
+        document = replace(document, spec_ms=self._next_ms(before, author))
         await self._store.put(spec_path(key), encode(document), version=stored.version, term=term)
         return document
 
@@ -391,6 +414,7 @@ def next_document(
         # An automatic pause belongs to the failed rollout, and ends with it.
         paused=None if before.paused and before.paused.automatic else before.paused,
         resolve=generation if resolve else before.resolve,
+        spec_ms=before.spec_ms,
     )
 
 
@@ -398,7 +422,7 @@ def next_document(
 
 
 RESTORED_PATH = "restored"
-"""Marker written by a restore (`store/backup.py`).
+"""Marker written by a restore (`store/backup.py`), or by a leader that has seen its store go back in time.
 
 The next start fills it with the keys and generations whose specs may be older than their members.
 """
@@ -501,7 +525,7 @@ class RecordRepository:
             try:
                 record = await self.read(key)
                 if is_restored:
-                    await self._put(replace(record, ledger=_at_rest(record.ledger)))
+                    await self._put(replace(record, ledger=at_rest(record.ledger)))
                     self._restored[str(key)] = record.observed_generation
             except (RefusedError, msgspec.MsgspecError) as error:  # affects only this key
                 log.warning("a record can't be read", key=str(key), error=str(error))
@@ -604,7 +628,7 @@ class RecordRepository:
         self._locks.pop(key, None)
 
 
-def _at_rest(ledger: Ledger) -> Ledger:
+def at_rest(ledger: Ledger) -> Ledger:
     """Return the ledger with only its lasting facts: the applied template, completions and exits."""
     return Ledger(
         applied=ledger.applied, completed=ledger.completed, completed_of=ledger.completed_of, ended=ledger.ended

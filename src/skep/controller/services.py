@@ -41,6 +41,7 @@ from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
 from skep.model.spec import Key, WorkloadSpec
+from skep.model.spec_time import spec_ms_of
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record
 from skep.planner import service_adoption, service_spec
 from skep.planner.docker_limits import newer_fields, swarm_refusal, version_refusal
@@ -188,6 +189,7 @@ class Workload:
     drops_grace: bool = False
     platforms: tuple[str, ...] = ()
     accepted_s: float = 0.0
+    spec_ms: int = 0
     last_complete: "Workload | None" = None
     awaits_image: bool = False
     group_images: GroupImages | None = None
@@ -224,7 +226,7 @@ class Workload:
     def spec_for(self, found: Service, fingerprint: str) -> JsonObject:
         """The spec that updates the service to this revision."""
         wanted = self._rendered_for(found, fingerprint)
-        spec = service_spec.labelled(wanted, self.owner.uid, fingerprint)
+        spec = service_spec.labelled(wanted, self.owner.uid, fingerprint, self.spec_ms)
         if service_adoption.is_adopted(found.labels):
             spec = service_adoption.over_adopted(found.spec, service_adoption.said(wanted, self.spec), spec)
         return with_login(_with_platforms(found.spec, spec, self.platforms), self.login)
@@ -314,6 +316,7 @@ class ServiceBackend:
             formed=formed or static,
             is_asked_anew=document.generation > record.observed_generation,
             accepted_s=accepted_s,
+            spec_ms=asked.spec_ms,
             awaits_image=bool(loading) and pins,
             group_images=self._group_images,
             memory_kills=self._memory_kills,
@@ -649,6 +652,7 @@ class ServiceActuator:
             health=Health.HEALTHY if healthy else Health.UNHEALTHY,
             source=workload.cluster,
             created_s=found.created_s,
+            spec_ms=spec_ms_of(found.labels),
             drift=(
                 *changed,
                 *[INTERRUPTED] * interrupted,
@@ -672,7 +676,7 @@ class ServiceActuator:
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         workload, _ = self._ready()
-        spec = service_spec.labelled(workload.rendered[FORMAT], workload.owner.uid, entry.fingerprint)
+        spec = service_spec.labelled(workload.rendered[FORMAT], workload.owner.uid, entry.fingerprint, workload.spec_ms)
         await self._create(with_login(_with_platforms({}, spec, workload.platforms), workload.login), advance)
 
     async def _create(self, spec: JsonObject, advance: Advance, login: str | None = None) -> None:

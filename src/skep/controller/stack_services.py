@@ -37,6 +37,7 @@ from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
 from skep.model.service_drain import halts_on_failure, is_updating, leaving
 from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Desired, Entry, Health, Member, Observed, Phase, Record
 from skep.planner import service_spec, stack_service
 from skep.planner.members import PROVEN_S
@@ -340,6 +341,7 @@ class StackServiceActuator(ServiceActuator):
             health=Health.HEALTHY if counts.is_through and not is_updating(found) else Health.UNHEALTHY,
             source=self._workload.cluster,
             created_s=found.created_s,
+            spec_ms=spec_ms_of(found.labels),
             running=counts.running,
             wanted=counts.wanted,
             updated=counts.updated,
@@ -406,6 +408,7 @@ class StackServiceActuator(ServiceActuator):
         workload, _ = self._ready()
         spec, owner = workload.rendered[FORMAT], workload.owner
         own = {CONTROLLER_LABEL: owner.controller, WORKLOAD_LABEL: workload.spec.name, UID_LABEL: owner.uid}
+        own |= time_label(workload.spec_ms)
         return {**spec, "Labels": {**object_at(spec, "Labels"), **own, FINGERPRINT_LABEL: fingerprint, **logins}}
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:

@@ -82,6 +82,7 @@ class Member:
     unreached: a manager that may have formed its Swarm, but whose engine skep cannot ask. It is not replaced.
     recovered: `detail` is an earlier task's error, from which no replica suffers any longer.
     moves_to: the other group that now lists this host, if any.
+    spec_ms: the time of the spec that created or last updated it, or 0 (model/spec_time.py).
     """
 
     id: str
@@ -113,6 +114,7 @@ class Member:
     unreached: bool = False
     recovered: bool = False
     moves_to: str = ""
+    spec_ms: int = 0
 
     @property
     def healthy(self) -> bool:
@@ -246,6 +248,7 @@ class Desired:
     stack: the stack that a Swarm service belongs to, if any.
     hosts: the members are people's own hosts, which are never replaced (planner/hosts.py).
     frees: the hosts of this deleted group stay in their Swarm.
+    spec_ms: the spec's time, which new members carry.
     """
 
     key: Key
@@ -283,6 +286,7 @@ class Desired:
     stack: str = ""
     hosts: bool = False
     frees: bool = False
+    spec_ms: int = 0
 
 
 class Phase(StrEnum):

@@ -8,6 +8,7 @@ from skep.model.engine import ClusterKind, Container, EngineState, runs_on
 from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, value_at
 from skep.model.placeholders import OF_NODES, filled, go_template_fields
 from skep.model.spec import Device, Gpus, Logging, Mount, Pairs, Port, Resources, Rolling, WorkloadSpec
+from skep.model.spec_time import SPEC_TIME_LABEL, time_label
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.state import Health, Life
 from skep.planner import data_mounts
@@ -95,12 +96,14 @@ def _stack_labels(spec: WorkloadSpec) -> Pairs:
     return ((NAMESPACE_LABEL, spec.stack.stack),) if spec.stack else ()
 
 
-def labelled(rendered: JsonObject, uid: str, slot: str, request: str, fingerprint: str) -> dict[str, Json]:
+def labelled(
+    rendered: JsonObject, uid: str, slot: str, request: str, fingerprint: str, spec_ms: int = 0
+) -> dict[str, Json]:
     """Add one container's identity labels. Labels cannot be changed after creation (W20)."""
     labels = rendered["Labels"]
     assert isinstance(labels, dict)
     own = {UID_LABEL: uid, SLOT_LABEL: slot, REQUEST_LABEL: request, FINGERPRINT_LABEL: fingerprint}
-    return {**rendered, "Labels": {**labels, **own}}
+    return {**rendered, "Labels": {**labels, **own, **time_label(spec_ms)}}
 
 
 def placed(body: JsonObject, values: Mapping[str, str]) -> dict[str, Json]:
@@ -463,7 +466,7 @@ def is_task(container: Container) -> bool:
 
 # --- Comparing a container with its spec
 
-_OWN_LABELS = OWNERS | {FINGERPRINT_LABEL, FORMAT_LABEL}
+_OWN_LABELS = OWNERS | {FINGERPRINT_LABEL, FORMAT_LABEL, SPEC_TIME_LABEL}
 
 _HOST_FIELDS = (
     "Binds",

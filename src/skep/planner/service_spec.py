@@ -28,6 +28,7 @@ from skep.model.spec import (
     WorkloadSpec,
     share,
 )
+from skep.model.spec_time import time_label
 from skep.planner.constraints import ARCHITECTURE_KEY, constraint_parts
 
 STATE_LABEL = "swarm.cluster.state"
@@ -676,11 +677,12 @@ def fingerprint(rendered: JsonObject, keyed_hash: Callable[[str], str]) -> str:
     return keyed_hash(hashlib.sha256(text.encode()).hexdigest())[:32]
 
 
-def labelled(rendered: JsonObject, uid: str, fingerprint_of_it: str) -> dict[str, Json]:
+def labelled(rendered: JsonObject, uid: str, fingerprint_of_it: str, spec_ms: int = 0) -> dict[str, Json]:
     """The spec to send: pruned, and labelled with the workload's uid and fingerprint (W20)."""
     labels = rendered["Labels"]
     assert isinstance(labels, Mapping)
-    sent = pruned({**rendered, "Labels": {**labels, UID_LABEL: uid, FINGERPRINT_LABEL: fingerprint_of_it}})
+    own = {UID_LABEL: uid, FINGERPRINT_LABEL: fingerprint_of_it, **time_label(spec_ms)}
+    sent = pruned({**rendered, "Labels": {**labels, **own}})
     assert isinstance(sent, dict)
     return sent
 

@@ -86,12 +86,14 @@ class ClusterFacts:
     hold: the reason why nothing may be deployed now, if any.
     object_error: the reason why a network, config or secret is missing. With `needs_deploy`, retries cannot help.
     unmanaged: the full names of services that have the stack's label but no workload.
+    is_outrun: the deploy is held because later ones, which the store has lost, have followed it.
     """
 
     hold: str = ""
     object_error: str = ""
     needs_deploy: bool = False
     unmanaged: tuple[str, ...] = ()
+    is_outrun: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -186,7 +186,7 @@ _UNORDERED = frozenset(
 """Lists whose order depends on the Docker client that wrote them."""
 
 _OWN_LABELS = frozenset(
-    f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "login", "client-login")
+    f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "login", "client-login", "spec_time")
 )
 
 

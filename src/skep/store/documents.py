@@ -83,6 +83,7 @@ class SpecDocument:
     `fault`: the error if the stored document is unreadable; `spec` is then a best guess. Always empty in the store.
     `owner`: set for the workload of a stack's service.
     `leave`: the hosts of this deleted group leave their Swarm. Otherwise they are only freed.
+    `spec_ms`: the time of the last user's request that led to this generation (model/spec_time.py).
     """
 
     key: Key
@@ -98,6 +99,7 @@ class SpecDocument:
     fault: str = ""
     owner: StackOwner | None = None
     leave: bool = False
+    spec_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

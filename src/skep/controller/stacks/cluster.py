@@ -5,9 +5,10 @@ from contextlib import suppress
 
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.engines import StaticClusters
+from skep.controller.reconciler import backup_hold
 from skep.controller.repository import RecordRepository, SpecCatalog
 from skep.controller.rounds import Round
-from skep.controller.stacks.history import stack_of
+from skep.controller.stacks.history import current_deploy, stack_of
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.stacks.resync import ClusterListing
@@ -15,6 +16,7 @@ from skep.controller.workloads import CONTAINERS
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError
 from skep.model.spec import Key, Kind
+from skep.model.spec_time import spec_ms_of
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ClusterObject
 from skep.model.state import Record
@@ -59,6 +61,8 @@ class StackClusters:
         try:
             if why := unplaced(cluster, await self._clusters.names()):
                 raise NotReadyError(why)
+            if not current_deploy(document).succeeded and await self._has_newer_service(document, cluster):
+                return ClusterFacts(backup_hold(document.key), is_outrun=True)
             problems = () if is_left_alone else await self.objects.ensure(stack_of(document.spec), cluster)
             unmanaged = await self.unmanaged(document, cluster)
         except (NotReadyError, UnavailableError) as error:
@@ -86,6 +90,16 @@ class StackClusters:
 
     async def _labelled(self, stack: str, cluster: str) -> list[Service]:
         return await self._services(cluster, {"label": [f"{NAMESPACE_LABEL}={stack}"]})
+
+    async def _has_newer_service(self, document: SpecDocument, cluster: str) -> bool:
+        """Whether a service of the stack is newer than its stored spec."""
+        times = {one.name: spec_ms_of(one.labels) for one in await self._labelled(document.key.name, cluster)}
+        self._catalog.note_time(max(times.values(), default=0))
+        for name, spec_ms in times.items():
+            workload = await self._catalog.get(Key(Kind.WORKLOAD, name))
+            if spec_ms > max(document.spec_ms, workload.spec_ms if workload else 0):
+                return True
+        return False
 
     async def has_service(self, cluster: str, name: str) -> bool:
         return any(service.name == name for service in await self._services(cluster, {"name": [name]}))

@@ -235,7 +235,8 @@ class StackReconciler:
                 await self._clusters.remove_service(check.cluster, found)
                 self._event_log.report(key, "Pruned", f"removed service {found.name}, which skep did not manage")
             check.facts = replace(check.facts, unmanaged=())
-        author = Author(document.history[0].who, self._clock.wall_s(), f"generation {document.generation} of {key}")
+        why = f"generation {document.generation} of {key}"
+        author = Author(document.history[0].who, self._clock.wall_s(), why, document.spec_ms)
         created_in = {service: await self._created_in(document, check.cluster, service) for service in plan.deploy}
         async with self._lock(key):
             for service in plan.remove:
@@ -383,7 +384,8 @@ class StackReconciler:
             unmanaged = await self._clusters.unmanaged(document, cluster) if facts.prune else ()
             facts = replace(facts, cluster=replace(facts.cluster, unmanaged=tuple(one.name for one in unmanaged)))
         reasons = list(redeploy_reasons(facts, plan_stack(facts, self._clock.wall_s())))
-        if not facts.succeeded and await self._records.is_restored(document.key, document.generation):
+        is_outrun = facts.cluster.is_outrun or await self._records.is_restored(document.key, document.generation)
+        if not facts.succeeded and is_outrun:
             reasons.append("the restored backup was made during a deploy")
         wanted, owned = wanted_workloads(document.spec, cluster), await self.owned.of(document.key.name)
         deployed = {name: one for name, one in owned.items() if one.owner and one.owner.generation == facts.generation}
