@@ -16,8 +16,8 @@ import pytest
 
 from skep.api import gateway, leader_routes, leader_watch
 from skep.api.gateway import Waits
+from skep.api.limits import BODY_BYTES_MAX
 from skep.api.peer_keys import PeerKeys
-from skep.api.server import BODY_BYTES_MAX
 from skep.model.spec import Key
 from skep.model.state import Event
 from tests.api.front_double import WORKLOAD, FrontDouble

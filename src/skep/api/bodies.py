@@ -151,6 +151,9 @@ class RecoverBody(Body):
 
 # --- Strict JSON: no duplicate keys, no NaN, limited depth and size
 
+VALUES_MAX = 100_000
+"""Values in one body. They are counted before it is parsed, which would take thirty times its size in memory."""
+
 OBJECTS_MAX = 10_000
 """Objects in one body: ten times FILES_MAX. Each object can produce a fault."""
 
@@ -159,7 +162,9 @@ FIELDS_MAX = 100
 
 
 def strict_json(raw: bytes) -> Any:
-    """Parse a request body. Raises JSONDecodeError if it is invalid."""
+    """Parse a request body. Raises JSONDecodeError if it is invalid, and HTTPException if it has too many values."""
+    if _has_too_many_values(raw):
+        raise HTTPException(422, f"a body may have at most {VALUES_MAX} values: send fewer at once")
     try:
         text = raw.decode()
         value = json.loads(text, object_pairs_hook=_Objects(), parse_constant=_no_constant)
@@ -174,6 +179,15 @@ def strict_json(raw: bytes) -> Any:
     except ValueError as error:  # an integer of thousands of digits
         raise _fault("a number has too many digits") from error
     return value
+
+
+def _has_too_many_values(raw: bytes) -> bool:
+    """Each inner value follows a comma or an opening bracket outside of strings. A field has at most four quotes."""
+    unescaped = raw.replace(b"\\\\", b"").replace(b'\\"', b"")
+    if unescaped.count(b'"') > 4 * VALUES_MAX:
+        return True
+    structure = b"".join(unescaped.split(b'"')[::2])
+    return sum(map(structure.count, (b",", b"[", b"{"))) > VALUES_MAX
 
 
 class _Objects:

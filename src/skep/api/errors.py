@@ -53,7 +53,7 @@ HTTP_PROBLEMS = {
         "ContentType",
         "a body needs the header Content-Type: application/json; with curl -d, set it with -H",
     ),
-    503: ("Unavailable", "too many large requests at once: try again in a moment"),
+    503: ("Unavailable", "too many large requests at once (16 MiB for each client): try again in a moment"),
 }
 
 

@@ -19,9 +19,10 @@ from skep.api.errors import Incidents, Problem, on_http_error, problem_response
 from skep.api.forwarding import MISDIRECTED, NOT_LEADING, STARTING, Attempt, Call, probe
 from skep.api.leader_watch import LeaderWatch
 from skep.api.leadership import Leadership
+from skep.api.limits import BodyLimit
 from skep.api.peer_keys import PeerKeys
 from skep.api.routes import create_api
-from skep.api.server import BodyLimit, ServerTimeouts
+from skep.api.server import ServerTimeouts
 from skep.api.web_server import WebServer
 from skep.logs import log
 from skep.model.dataclass import dataclass

@@ -19,6 +19,10 @@ from skep.specs.endpoints import listen_address
 FLAG = "--peer-listen"
 
 
+class _PeerProtocol(TlsProtocol):
+    is_limited = False  # the forwarding server has counted each client's connections
+
+
 class PeerServer:
     """Serves the gateway on HOST:PORT, only to servers that know the secret. `port` is 0 until the server listens."""
 
@@ -35,7 +39,7 @@ class PeerServer:
         with listen_tcp(self._host, self._wanted, FLAG) as listener:
             self.port = listener.getsockname()[1]
             log.info("serving other servers", address=shown_address(self._host, self.port))
-            await serve_on(listener, self._handle, TlsProtocol, ServerTimeouts(), stop, self._acceptor.admit)
+            await serve_on(listener, self._handle, _PeerProtocol, ServerTimeouts(), stop, self._acceptor.admit)
 
     async def _handle(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Run the request as the client that the other server names. No other listener reads these headers."""

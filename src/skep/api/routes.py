@@ -15,9 +15,9 @@ from skep.api.control_plane_api import ControlPlaneApi, ImageName, Info, who
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT, JsonLine, install, json_line, problems
 from skep.api.file_parser import FileParser
 from skep.api.leadership import Leadership
+from skep.api.limits import BodyLimit
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
 from skep.api.schemas import answer, json_array
-from skep.api.server import BodyLimit
 from skep.api.web_server import WebServer
 from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotReadyError, UnavailableError

@@ -7,12 +7,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import httptools
 import uvicorn
-from fastapi.exceptions import HTTPException
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
-from skep.api.errors import Problem, may_carry_stack, problem_json, problem_response
+from skep.api.errors import Problem, problem_json, problem_response
 from skep.api.unix_sockets import BACKLOG, enlarge_send_buffer, listen_unix, peer_of, removed_at_exit, user
 from skep.model.dataclass import dataclass
 from skep.model.errors import UnavailableError
@@ -82,12 +82,15 @@ MESSAGE_BYTES_MAX = 1024 * 1024
 FRAMING = 8
 """Chunk headers may add up to an eighth of the body's size."""
 
+PIPELINE_MAX = 64
+"""Requests that wait behind a running one on their connection. Each takes a hundred times its size in memory."""
+
 
 class LimitedProtocol(HttpToolsProtocol):
     """uvicorn's protocol with timeouts and a header limit.
 
-    An incomplete or malformed request gets a Problem directly. Other rejections put the status and the Problem into the
-    scope's state as `refused`, and the wrapper in `_config` sends them.
+    An incomplete or malformed request gets a Problem directly. Other rejections put the arguments of
+    `problem_response` into the scope's state as `refused`, and the wrapper in `_config` sends them.
     """
 
     config: ServerConfig
@@ -124,6 +127,8 @@ class LimitedProtocol(HttpToolsProtocol):
         self._start_clock()
 
     def on_headers_complete(self) -> None:
+        if len(self.pipeline) >= PIPELINE_MAX:
+            raise httptools.HttpParserError  # only an exception stops the parser; uvicorn then closes the connection
         if not self.url.startswith(b"/"):  # absolute-form and authority-form are for proxies
             self.scope["state"]["refused"] = (403, Problem("proxy requests are not supported", "Forbidden"))
             self.url = b"/"
@@ -162,6 +167,12 @@ class LimitedProtocol(HttpToolsProtocol):
 
     def shutdown(self) -> None:
         (self._close_websocket or super().shutdown)()
+
+    def abort(self) -> None:
+        """Close the connection now, even in the middle of a request."""
+        if not self.transport.is_closing():
+            self.shutdown()
+        self.transport.abort()
 
     def send_400_response(self, msg: str) -> None:
         self._refuse(400, Problem("the request is not valid HTTP/1.1", "Invalid"))
@@ -280,7 +291,7 @@ def _config(
 ) -> uvicorn.Config:
     async def answer(scope: Scope, receive: Receive, send: Send) -> None:
         scope["state"].setdefault("stop", stop)
-        refused: tuple[int, Problem] | None = scope["state"].get("refused")
+        refused = scope["state"].get("refused")
         asked = app if refused is None else problem_response(*refused)
         await asked(scope, receive, send)
 
@@ -325,52 +336,3 @@ class _Server(uvicorn.Server):
         """Needed after a cancellation, which skips uvicorn's shutdown."""
         for listener in getattr(self, "servers", ()):
             listener.close()
-
-
-# --- Body limits
-
-BODY_BYTES_MAX = 4 * 1024 * 1024
-"""A spec is a few KiB; a folder of a thousand of them still fits."""
-
-STACK_BYTES_MAX = 16 * 1024 * 1024
-"""A stack carries its configs and secrets. Twelve configs of Docker's maximum size fit."""
-
-HELD_BYTES_MAX = 16 * 1024 * 1024
-"""The total body size of all running requests. Parsing a body takes several times its size in memory."""
-
-
-class BodyLimit:
-    """Returns 413 for a body or Content-Length above its limit, and 503 above HELD_BYTES_MAX. Starlette's own
-    limit would respond in plain text."""
-
-    def __init__(self, app: ASGIApp) -> None:
-        self._app = app
-        self._held = 0
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        taken, told = 0, _content_length(scope)
-        limit = STACK_BYTES_MAX if may_carry_stack(scope) else BODY_BYTES_MAX
-
-        async def receive_some() -> Message:
-            nonlocal taken
-            if told > limit:
-                raise HTTPException(413)
-            message = await receive()
-            size = len(message.get("body", b""))
-            taken += size
-            self._held += size
-            if taken > limit:
-                raise HTTPException(413)
-            if self._held > HELD_BYTES_MAX:
-                raise HTTPException(503)
-            return message
-
-        try:
-            await self._app(scope, receive_some, send)
-        finally:
-            self._held -= taken
-
-
-def _content_length(scope: Scope) -> int:
-    """Content-Length, or 0 if absent. The HTTP parser has already validated it."""
-    return next((int(value) for name, value in scope.get("headers", ()) if name == b"content-length"), 0)

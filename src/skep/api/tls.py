@@ -6,7 +6,7 @@ import re
 import socket
 import ssl
 import time
-from collections import OrderedDict
+from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -18,6 +18,7 @@ from starlette.types import ASGIApp
 
 from skep.api.access import Role, RoleGuard, foreign_page, opens_page, sibling_page, tls_peer
 from skep.api.errors import Problem
+from skep.api.limits import Client, connection_fault
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.web_files import WebFiles
 from skep.files import Stamps, stamps, unreadable
@@ -312,6 +313,9 @@ LINGER_S = 1.0
 LINGER_BYTES_MAX = 64 * 1024
 """Bytes to discard from a rejected client. Closing with unread data would reset the connection and lose the alert."""
 
+DISMISSED_MAX = 32
+"""Connections above a limit that stay open, so that their clients can read the refusal. Older ones are cut off."""
+
 _FULL = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 _OVER = (errno.EBADF, errno.EINVAL, errno.ENOTSOCK)
 """The listening socket is closed. Other errors of accept concern a single lost connection."""
@@ -322,12 +326,16 @@ class TlsProtocol(LimitedProtocol):
 
     `tell` logs a rejection: on connect for a client without a role, and on a write for a viewer.
     `is_trusted` checks that the CAs from the time of the handshake are still trusted.
+    `claim` counts the connection as its `holder`'s, or returns why the port has no room for it.
     `web_servers` are the origins of the servers that share the store.
     """
 
     tell: Callable[[str], None]
     is_trusted: Callable[[], bool]
+    claim: Callable[["TlsProtocol", Client], str]
     web_servers: tuple[str, ...] = ()
+    is_limited = True
+    holder: Client | None = None
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
@@ -338,6 +346,9 @@ class TlsProtocol(LimitedProtocol):
         self.app_state |= {"tls_peer": self.tls_peer, "log_refusal": self.tell, "web_servers": self.web_servers}
         if self.tls_peer.role is Role.NONE:
             self.tell(self.tls_peer.bounds())
+        if self.is_limited and (fault := self.claim(self, Client.of(self.app_state))):
+            self.tell(fault)
+            self.app_state["refused"] = (503, Problem(fault, "Unavailable"), {"connection": "close"})
 
     def connection_lost(self, exc: Exception | None) -> None:
         """End this client's long poll, which a shutdown would no longer find."""
@@ -416,6 +427,7 @@ class TlsAcceptor:
         self._certificates, self._refusals, self._handshake_s = certificates, refusals, handshake_s
         self._handshakes: set[asyncio.Task[None]] = set()
         self._open: WeakSet[TlsProtocol] = WeakSet()
+        self._dismissed: deque[asyncio.Transport] = deque()
         certificates.replaced = self._disconnect
 
     async def admit(self, listener: socket.socket, make: Callable[[], LimitedProtocol]) -> None:
@@ -449,6 +461,15 @@ class TlsAcceptor:
             protocol.shutdown()
         log.info("the client CA was replaced; closing open connections", count=len(parted))
 
+    def _claim(self, protocol: TlsProtocol, client: Client) -> str:
+        if fault := connection_fault(client, [one.holder for one in self._connected() if one.holder]):
+            self._dismissed.append(protocol.transport)
+            if len(self._dismissed) > DISMISSED_MAX:
+                self._dismissed.popleft().abort()
+        else:
+            protocol.holder = client
+        return fault
+
     def _is_trusted(self, client_cas: frozenset[str]) -> bool:
         self._certificates.look()
         return client_cas <= self._certificates.client_cas
@@ -480,6 +501,7 @@ class TlsAcceptor:
         if isinstance(protocol, TlsProtocol):
             protocol.tell = tell
             protocol.is_trusted = partial(self._is_trusted, client_cas)
+            protocol.claim = self._claim
             self._open.add(protocol)
         return protocol
 

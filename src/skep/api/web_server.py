@@ -16,6 +16,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import WEBSOCKET, Role, foreign_page, is_for_viewers, opens_page
 from skep.api.errors import Problem, problem_response
+from skep.api.limits import CONNECTIONS_MAX, Client, connection_fault
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.unix_sockets import user
 from skep.api.web_files import WebFiles, is_file_request
@@ -31,9 +32,6 @@ DEFAULT_PORT = 7537
 
 TIMEOUTS = ServerTimeouts(idle_s=75)
 """Keeps a browser's connections open between clicks. Through an SSH tunnel, each new one costs a round trip."""
-
-CONNECTIONS_MAX = 512
-"""Every local user can connect, and must not be able to use up the server's file descriptors."""
 
 KEY_SUBPROTOCOL = "skep.key."
 """The prefix of the subprotocol that carries the key. Browsers cannot set headers on a WebSocket."""
@@ -72,22 +70,30 @@ def socket_owner(local: tuple[str, int], remote: tuple[str, int], state: int = _
 
 
 class WebProtocol(LimitedProtocol):
-    """Puts itself into the scope's state as `connection`. `uid` is the client's local user, if known."""
+    """Puts itself into the scope's state as `connection`. `uid` is the client's local user, if known.
+
+    `holder` is None until a request has shown a valid key.
+    """
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         client, server = transport.get_extra_info("peername"), transport.get_extra_info("sockname")
         self.uid = socket_owner(client, server) if client else None
-        self.is_authenticated = False
+        self.holder: Client | None = None
         self._connected_s = self.loop.time()
         self._stop = asyncio.Event()
         self.app_state = {**self.app_state, "stop": self._stop, "connection": self}
         if len(self.connections) > CONNECTIONS_MAX:
             self._close_oldest_without_key()
 
+    def connection_lost(self, exc: Exception | None) -> None:
+        """End this client's long poll, which no limit would count any more."""
+        super().connection_lost(exc)
+        self._stop.set()
+
     def _close_oldest_without_key(self) -> None:
-        """Rejecting the newest connection instead would let idle ones lock everybody out."""
-        candidates = (one for one in self.connections if isinstance(one, WebProtocol) and not one.is_authenticated)
+        """Every local user can connect. Rejecting the newest connection would let idle ones lock everybody out."""
+        candidates = (one for one in self.connections if isinstance(one, WebProtocol) and one.holder is None)
         oldest = min(candidates, key=lambda one: one._connected_s)
         self.connections.discard(oldest)
         oldest.transport.abort()
@@ -97,12 +103,6 @@ class WebProtocol(LimitedProtocol):
         self._stop.set()
         if not self.transport.is_closing():
             super().shutdown()
-
-    def abort(self) -> None:
-        """Close the connection now, even in the middle of a request."""
-        if not self.transport.is_closing():
-            self.shutdown()
-            self.transport.abort()
 
 
 # --- The server
@@ -185,9 +185,17 @@ class WebServer:
             return _unauthorized(f"this link is for {user(grant.uid)}, but you connect as {name}: run `{command}`")
         if grant.role is not Role.ADMIN and not is_for_viewers(scope.get("method", WEBSOCKET), scope["path"]):
             return _forbidden("this link is read-only: run `skep open` without --viewer for full access")
-        connection.is_authenticated = True
-        self._authenticated.add(connection)
         scope["state"].update(peer=f"{name} via the web page", may_change=grant.role is Role.ADMIN)
+        return self._admit(connection, Client.of(scope["state"]))
+
+    def _admit(self, connection: WebProtocol, client: Client) -> Response | None:
+        """Count the connection as the client's, or return the rejection."""
+        if connection.holder != client:
+            others = [one.holder for one in self._authenticated if one.holder and not one.transport.is_closing()]
+            if fault := connection_fault(client, others):
+                return problem_response(503, Problem(fault, "Unavailable"), {"connection": "close"})
+        connection.holder = client
+        self._authenticated.add(connection)
         return None
 
 
