@@ -32,6 +32,7 @@ from skep.logs import Line, configure, log
 from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.hosts import HostRecord
+from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
 from skep.ports import Engine, Engines, no_fence
@@ -305,7 +306,7 @@ async def _kind(engine: Engine) -> ClusterKind:
 async def _remove_containers(engine: Engine, controller: str) -> list[str]:
     """Removes workload containers only, not machines."""
     ours = await engine.containers({CONTROLLER_LABEL: controller, WORKLOAD_LABEL: ""})
-    await asyncio.gather(*(engine.remove_container(container.id) for container in ours))
+    await asyncio.gather(*(engine.remove_container(one.id, keep_volumes=NAMESPACE_LABEL in one.labels) for one in ours))
     return [f"container {container.name} on {engine.endpoint}" for container in ours]
 
 

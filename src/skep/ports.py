@@ -234,8 +234,8 @@ class Engine(Protocol):
     async def stop_container(self, container: str, grace_s: int | None) -> None:
         """Send TERM, then KILL after `grace_s` (None: the container's own). Succeeds if it is stopped or missing."""
 
-    async def remove_container(self, container: str) -> None:
-        """Kill and remove a container with its anonymous volumes. Succeeds if it is missing."""
+    async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
+        """Kill and remove a container, by default with its anonymous volumes. Succeeds if it is missing."""
 
     async def container_logs(self, container: str, tail: int) -> str: ...
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> None: ...
@@ -612,6 +612,12 @@ class ObjectDriver(Protocol):
 
     async def users(self) -> Mapping[ObjectRef, Collection[str]]:
         """The names of the services or containers that need each object, now or for a rollback."""
+
+    async def containers(self) -> Sequence[Container]:
+        """All containers of the engine. For a Swarm, these are only the manager's own."""
+
+    async def kept_volumes(self) -> Sequence[str]:
+        """A line for each anonymous volume that outlives the stack."""
 
     def network_body(self, body: JsonObject) -> JsonObject:
         """Adapt a stack's network to this kind of cluster. `create` receives the result."""

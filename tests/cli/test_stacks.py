@@ -10,12 +10,14 @@ from typing import Any
 import pytest
 
 from skep.cli import click_parser, commands, stack_files, stack_tables, tables, wait
+from skep.controller.dry_runs import STACK_REMOVED
 from skep.model.errors import Fault, InvalidError
 from skep.model.spec import Key, StackSpec
 from skep.model.state import Condition, ConditionType, Event
 from skep.model.views import (
     ApplyOptions,
     ChangeView,
+    DryRun,
     FieldView,
     KeyView,
     MemberView,
@@ -64,6 +66,12 @@ class StackFront(FrontDouble):
 
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions) -> tuple[PlanView, ...]:
         return tuple(PlanView(str(one.spec.key), "configured", stack=self.effects) for one in parse(files))
+
+    async def dry_run(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:
+        if request.command != "delete":
+            return await super().dry_run(key, request)
+        services = tuple(ServicePlanView(one.id, "removed") for one in (await self.view(key)).members)
+        return (PlanView(str(key), "removed", stack=StackPlanView(services, notes=(STACK_REMOVED,))),)
 
     async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
         return (UnmanagedStackView("blog\x1b", "eu", 2),)

@@ -211,3 +211,20 @@ def test_the_volumes_of_an_interrupted_deploy_are_not_used_or_left(site: Site) -
     assert site.run("web", "cat /run/secrets/password") == PASSWORD
     site.skep.run("stack", "rm", "--wait", "shop")
     assert site.docker("volume", "ls", "-q") == "shop_data"
+
+
+@pytest.mark.slow
+def test_anonymous_volumes_outlive_their_containers(site: Site) -> None:
+    site.docker("commit", "--change", "VOLUME /image", site.docker("create", IMAGE), "skep/db:1")
+    text = "services: {db: {image: 'skep/db:1', init: true, volumes: [/written], environment: [RELEASE=%d]}}"
+    site.deploy(text % 1)
+    site.run("db", "echo one > /image/row; echo two > /written/row")
+    site.docker("kill", crashed := site.container("db"))
+    eventually(lambda: site.container("db") not in ("", crashed), True)
+    site.deploy(text % 2)
+    assert site.run("db", "cat /image/row /written/row") == "one\ntwo"
+    listed = [line.split()[3] for line in site.skep.run("stack", "rm", "--wait", "shop").splitlines() if "anon" in line]
+    assert len(listed) == 2
+    assert set(listed) <= set(site.docker("volume", "ls", "-q").split())
+    site.deploy(text % 3)
+    assert site.run("db", "cat /image/row /written/row") == "one\ntwo"

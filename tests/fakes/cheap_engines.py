@@ -96,7 +96,7 @@ class CheapEngine:
         self._count("stop_container")
         self.change(container, "die", state="exited", exit_code=0)
 
-    async def remove_container(self, container: str) -> None:
+    async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
         self._count("remove_container")
         self.change(container, "destroy")
         del self._of_workload[self.held.pop(container).labels[STATE_LABEL]][container]

@@ -6,9 +6,9 @@ from dataclasses import replace
 from hashlib import sha256
 from itertools import count
 
-from skep.model.engine import Container, ContainerOrigin, Image, Network, Volume
+from skep.model.engine import Container, ContainerOrigin, Image, Network, Volume, VolumeUse
 from skep.model.errors import ConflictError, NoImageError, NotFoundError, RejectedError, UnavailableError
-from skep.model.json import JsonObject, object_at
+from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from tests.fakes.data_volumes import FakeDataVolumes
 from tests.fakes.engine_calls import Calls, carries
 from tests.fakes.host import FakeContainer, Host, Ports
@@ -45,9 +45,12 @@ class LocalCalls(Calls):
         return replace(found.shown, oom_killed=found.out_of_memory)
 
     async def container_origin(self, container: str) -> ContainerOrigin | None:
-        found = (await self._reach()).containers.get(container)
+        engine = await self._reach()
+        found = engine.containers.get(container)
+        paths = engine.image_volumes.get(found.shown.image.partition("@")[0], ()) if found else ()
+        image: JsonObject = {"Volumes": {path: {} for path in paths}}
         host = found.body.get("HostConfig") if found else None
-        return ContainerOrigin({"Config": found.body, "HostConfig": host}, {}) if found else None
+        return ContainerOrigin({"Config": found.body, "HostConfig": host}, image) if found else None
 
     async def rename_container(self, container: str, name: str) -> None:
         await self._act("rename container", lambda host: self._rename(host, container, name))
@@ -81,11 +84,27 @@ class LocalCalls(Calls):
             "Created",
             networks={_network_of(body): ""},
             image_id=_image_id(host, image),
+            volumes=self._mount_volumes(host, body),
         )
         host.containers[id] = FakeContainer(shown, body)
         host.emit("container", "create", id, name=name, **shown.labels)
         self._kernel.changed(f"container {name} created on {host.name}", by_us=True)
         return id
+
+    def _mount_volumes(self, host: Host, body: JsonObject) -> tuple[VolumeUse, ...]:
+        """A missing volume is created. An existing one keeps its options, whatever the mount asks for."""
+        declared = host.image_volumes.get(str(body["Image"]).partition("@")[0], ())
+        mounts: dict[str, Json] = {path.rstrip("/"): {"Type": "volume"} for path in declared}
+        mounts |= {str(value_at(one, "Target")): one for one in list_at(body, "HostConfig", "Mounts")}
+        uses = []
+        for target, mount in sorted(mounts.items()):
+            if value_at(mount, "Type") == "volume":
+                name = str(value_at(mount, "Source") or sha256(self._kernel.identity(64).encode()).hexdigest())
+                labels, driver = (object_at(mount, "VolumeOptions", key) for key in ("Labels", "DriverConfig"))
+                settings = (str(driver.get("Name") or "local"), _strings(driver.get("Options")))
+                host.volumes.setdefault(name, Volume(name, _strings(labels), self._kernel.clock.wall_s(), *settings))
+                uses.append(VolumeUse(name, target))
+        return tuple(uses)
 
     async def start_container(self, container: str) -> None:
         await self._act("start container", lambda host: self._start(host, container))
@@ -116,15 +135,19 @@ class LocalCalls(Calls):
         host.emit("container", action, found.shown.id, name=found.shown.name, **found.shown.labels)
         self._kernel.changed(f"container {found.shown.name} {found.shown.state} on {host.name}", by_us=True)
 
-    async def remove_container(self, container: str) -> None:
-        await self._act("remove container", lambda host: self._remove(host, container))
+    async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
+        await self._act("remove container", lambda host: self._remove(host, container, keep_volumes))
 
-    def _remove(self, host: Host, container: str) -> None:
+    def _remove(self, host: Host, container: str, keep_volumes: bool = False) -> None:
         try:
             found = _found(host, container)
         except NotFoundError:
             return
         del host.containers[found.shown.id]
+        named = {value_at(one, "Source") for one in list_at(found.body, "HostConfig", "Mounts")}
+        used = {one.name for other in host.containers.values() for one in other.shown.volumes}
+        for name in () if keep_volumes else {one.name for one in found.shown.volumes} - named - used:
+            host.volumes.pop(name, None)
         host.emit("container", "destroy", found.shown.id, name=found.shown.name, **found.shown.labels)
         self._kernel.changed(f"container {found.shown.name} removed from {host.name}", by_us=True)
 
@@ -188,7 +211,9 @@ class LocalCalls(Calls):
         digest = self._net.registry.get(name)
         if not holds(host.images, image) or (asked and asked != digest):
             return None
-        return Image(_image_id(host, image), (f"{name}@{digest}",) if digest else ())
+        return Image(
+            _image_id(host, image), (f"{name}@{digest}",) if digest else (), (), host.image_volumes.get(name, ())
+        )
 
     async def platforms(self, image: str) -> Sequence[str]:
         return (await self._reach()).made_for.get(image.partition("@")[0], ())

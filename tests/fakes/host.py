@@ -58,7 +58,7 @@ class Host:
 
     labels: the engine labels that are in effect; written_labels: those in its file, in effect after a reload.
     cut_until_s: nobody but the Swarm reaches it until then. sick: it runs and answers nobody.
-    made_for: the platforms of images, where somebody knows them.
+    made_for: the platforms of images, where somebody knows them. image_volumes: the paths of their `VOLUME`s.
     """
 
     name: str
@@ -70,6 +70,7 @@ class Host:
     labels: dict[str, str] = field(default_factory=dict)
     written_labels: dict[str, str] = field(default_factory=dict)
     images: dict[str, str] = field(default_factory=dict)
+    image_volumes: dict[str, tuple[str, ...]] = field(default_factory=dict)
     made_for: dict[str, tuple[str, ...]] = field(default_factory=dict)
     containers: dict[str, FakeContainer] = field(default_factory=dict)
     volumes: dict[str, Volume] = field(default_factory=dict)

@@ -63,7 +63,7 @@ class EngineOf:
         self.made[container] = replace(self.made[container], state="running")
         Folder.of(self.state_dir, container).socket.touch()
 
-    async def remove_container(self, container: str) -> None:
+    async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
         self.made.pop(container, None)
 
     @property

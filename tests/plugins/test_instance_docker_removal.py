@@ -59,7 +59,7 @@ class EngineOf:
         self.removals += 1
         self.there.discard(what)
 
-    async def remove_container(self, container: str) -> None:
+    async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
         self._remove("container")
 
     async def remove_volume(self, name: str) -> None:

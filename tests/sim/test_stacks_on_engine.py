@@ -20,13 +20,13 @@ def web(*keys: str, image: str = "web:1") -> str:
     return f"services:\n  web: {{image: '{image}', {', '.join(keys)}}}\n"
 
 
-async def deploy(farm: Farm, text: str, name: str = "shop", **options: Any) -> StackPlanView:
+async def deploy(farm: Farm, text: str, name: str = "shop", replicas: int = 1, **options: Any) -> StackPlanView:
     """Deploy a stack file, and let two minutes pass."""
     assert farm.sim.core is not None
     contents = read_stack(
         ["stack.yml"], name, Host(lambda path: b"" if ".env" in path else text.encode(), {}, "/")
     ).contents
-    farm.watch.asked("shop_web", 1, None)
+    farm.watch.asked("shop_web", replicas, None)
     [change] = await farm.sim.core.apply(request(StackSpec(name, contents, **options)), "ann")
     await farm.clock.sleep(120)
     assert change.stack is not None

@@ -179,7 +179,7 @@ def rm(
     changes, errors = [], []
     for path in dict.fromkeys(path_of("stack", name) for name in names):
         try:
-            summary = {} if form in {"json", "yaml"} else {"changed": _removal_lines(client.get(path))}
+            summary = {} if form in {"json", "yaml"} else {"changed": _removal_lines(client, path)}
             changes += [{**one, **summary} for one in client.delete(with_query(path, why, condition))]
         except Refusal as refusal:
             errors.append(str(refusal))
@@ -189,9 +189,9 @@ def rm(
         raise Failure("\n".join(errors))
 
 
-def _removal_lines(stack: View) -> list[str]:
-    services = [f"removes service {one['id']}" for one in stack["members"] if one["life"] != "unmanaged"]
-    return [*services, "removes the stack's networks, configs and secrets, and keeps its volumes"]
+def _removal_lines(client: Client, path: str) -> list[str]:
+    plan = client.post(f"{path}/delete/plan", {})[0]["stack"]
+    return [*(f"removes service {one['name']}" for one in plan["services"]), *plan["notes"]]
 
 
 def check_detach(detach: bool, wait: bool) -> None:

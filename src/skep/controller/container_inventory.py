@@ -14,6 +14,7 @@ from skep.controller import rounds
 from skep.controller.engine_choices import EngineChoices
 from skep.controller.engine_listings import NO_LISTING, EngineListings, PatientCalls, WholeListing
 from skep.controller.engines import PROBES_MIN, Brake, Silence, StaticClusters, judge
+from skep.controller.kept_volumes import KeptVolumes
 from skep.model.dataclass import dataclass
 from skep.model.engine import KILLED_CODE, ClusterSnapshot, Container
 from skep.model.errors import UnavailableError
@@ -212,7 +213,7 @@ class ContainerInventory:
         shared: ClusterEngines | None = None,
     ) -> None:
         """`labels` distinguish this skep's containers from others with the workload's name."""
-        self.cluster, self.hidden = cluster, hidden
+        self.cluster, self.hidden, self.volumes = cluster, hidden, KeptVolumes(workload)
         self._book, self._workload, self._labels = book, workload, labels
         self._down = DownNodes(book.now_s)
         self._caches: dict[str, _EngineCache] = {}
@@ -239,6 +240,12 @@ class ContainerInventory:
         there = tuple(f for f in found if f.container.node not in away.lost)
         partitioned = sight.partitioned or away.partitioned
         return Listing(there, silent | away.silent, frozenset(unlisted), lost | away.lost, partitioned)
+
+    async def last_seen(self, sight: ClusterSnapshot) -> list[Container]:
+        """Return the known containers. Lists them only if that has never succeeded."""
+        if not self._caches:
+            await self.take(sight)
+        return [container for cache in self._caches.values() for container in cache.containers.values()]
 
     def _holding(self, choices: EngineChoices, busy: Collection[str]) -> list[str]:
         """The engines that may hold a container of this workload, in the order of the settings."""

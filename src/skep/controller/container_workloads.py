@@ -32,6 +32,7 @@ from skep.model.images import same_image
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import FEW_ENGINES, Desired, Limits, Record
 from skep.planner import container_spec, service_spec
+from skep.planner.anonymous_volumes import are_used
 from skep.planner.engine_stacks import with_restart
 from skep.planner.members import PROVEN_S, lasting_s
 from skep.ports import Engine, Secrets
@@ -92,9 +93,11 @@ class ContainerBackend:
         refusal = refusal or self._choices(sight).refusal(spec) or _nowhere(workload, sight)
         listings = self._listings_of(document, record, sight)
         actuator = ContainerActuator(workload, self._book, listings, self._adoptions)
-        desired = apply_pause(
-            self._desired(document, workload, as_made, sight), asked, document, waits=is_awaited(asked, record)
-        )
+        desired = self._desired(document, workload, as_made, sight)
+        if spec.stack and desired.max_surge and are_used(await listings.last_seen(sight)):
+            # A replacement can take over the volumes only after the old container has stopped.
+            desired = replace(desired, max_surge=0, max_unavailable=max(1, desired.max_unavailable))
+        desired = apply_pause(desired, asked, document, waits=is_awaited(asked, record))
         if document.removed:
             return Resolved(desired, record, actuator, sight.name)
         is_refused = self._choices(sight).is_refused_for_good(spec)

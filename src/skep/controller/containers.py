@@ -26,7 +26,7 @@ from skep.model.json import Json, JsonObject, object_at
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Observed, Phase
-from skep.planner import container_spec, data_mounts, service_spec
+from skep.planner import anonymous_volumes, container_spec, data_mounts, service_spec
 from skep.planner.container_spec import image_asked_for, matches_body
 from skep.ports import Advance, Engine, InspectsContainers, can
 
@@ -233,6 +233,7 @@ class ContainerActuator:
             rendered = await _with_data_files(engine, rendered)
         except RejectedError:
             return ""
+        rendered = anonymous_volumes.as_created(rendered, made.container, made.image)
         return desired.fingerprint if matches_body(rendered, made.container, made.image) else ""
 
     def _adopter(self) -> Adopter:
@@ -341,7 +342,7 @@ class ContainerActuator:
         body = await self._placed(engine, self._body(desired, entry), entry.slot or "")
         body, _ = container_spec.split_networks(await _with_data_files(engine, body))
         try:
-            id = await self._with_image(engine, self._name(entry), body)
+            id = await self._with_image(engine, self._name(entry), body, desired.size)
         except (ConflictError, UnavailableError) as error:
             found = await self._found(engine, entry)
             if found is not None:
@@ -377,19 +378,26 @@ class ContainerActuator:
             values |= {placeholders.NODE_NAME: info.name, placeholders.NODE_ID: info.id}
         return container_spec.placed(body, values)
 
-    async def _with_image(self, engine: Engine, name: str, body: dict[str, Json]) -> str:
+    async def _with_image(self, engine: Engine, name: str, body: dict[str, Json], size: int) -> str:
         """Create the container, pulling a missing image once. Anything else missing, such as a network, is an error."""
         image = str(body["Image"])
+
+        async def create(body: JsonObject) -> str:
+            if not self._workload.spec.stack:
+                return await engine.create_container(name, body)
+            async with self._listings.volumes.mounted(engine, body, size) as with_volumes:
+                return await engine.create_container(name, with_volumes)
+
         try:
-            return await engine.create_container(name, body)
+            return await create(body)
         except NotFoundError as error:
             if await engine.image(image) is not None:
                 raise RejectedError(str(error)) from error
         # After a rebuild, the containerd image store finds the earlier image only by its digest alone.
         if (digest := image.partition("@")[2]) and await engine.image(digest) is not None:
-            return await engine.create_container(name, {**body, "Image": digest})
+            return await create({**body, "Image": digest})
         await engine.fetch_image(image)
-        return await engine.create_container(name, body)
+        return await create(body)
 
     async def _begin(self, engine: Engine, source: str, container: str, template: JsonObject) -> None:
         """Start a new container, and remove it if the start is rejected (F3)."""
@@ -450,7 +458,9 @@ class ContainerActuator:
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         """Remove a container, after a graceful stop for DRAIN. A missing container counts as removed (W12, W29)."""
         source = member.source or entry.source
-        engine = self._engine(source)
+        engine, keeps_volumes = self._engine(source), self._workload.spec.stack is not None
+        if keeps_volumes and (container := await engine.container(member.id)):
+            await self._listings.volumes.release(engine, container)
         if entry.kind is ActionKind.DRAIN and entry.phase is not Phase.DESTROYED:
             if self._workload.spec.stack and entry.reason is Reason.OUTDATED and not desired.removed:
                 await _ensure_image(engine, str(self._workload.rendered["Image"]))
@@ -459,7 +469,7 @@ class ContainerActuator:
         await advance(Phase.DESTROYED)
         if self._listings.hidden.may_hide(member.id) and await engine.container(member.id) is None:
             raise _not_shown(member.id[:12], source)
-        await engine.remove_container(member.id)
+        await engine.remove_container(member.id, keep_volumes=keeps_volumes)
         self._listings.removed(source, member.id)
         await self._adoptions.release(desired.key, {member.id})
         log.info("removed a container", key=str(desired.key), container=member.id, engine=source)

@@ -4,7 +4,7 @@
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -141,9 +141,17 @@ class DryRuns:
             return replace(plan, effects=await self.predictor.of_removal(document, leave=leave or document.leave))
         members = [one for one in (await self.view(key)).members if one.life != "unmanaged"]
         services = tuple(ServicePlanView(one.id, "removed", replicas=one.running) for one in members)
-        return replace(
-            plan, stack=StackPlanView(services, (), StackTotalsView(removed=len(services)), (STACK_REMOVED,))
-        )
+        notes = (STACK_REMOVED, *await self._kept_volumes(key))
+        return replace(plan, stack=StackPlanView(services, (), StackTotalsView(removed=len(services)), notes))
+
+    async def _kept_volumes(self, key: Key) -> Sequence[str]:
+        if not (cluster := (await self.record(key)).made_in):
+            return ()
+        try:
+            async with asyncio.timeout(OBSERVE_S), self.stacks().objects.driver(cluster, key.name) as driver:
+                return await driver.kept_volumes()
+        except (SkepError, TimeoutError) as error:
+            return (f"could not list its anonymous volumes: {str(error) or f'no response within {OBSERVE_S:g} s'}",)
 
 
 def _noted(plan: PlanView, note: str) -> PlanView:

@@ -24,6 +24,7 @@ from skep.model.engine import (
     SwarmLabels,
     Task,
     Volume,
+    VolumeUse,
     platform,
 )
 from skep.model.errors import (
@@ -191,6 +192,8 @@ class VolumeAnswer(Struct, rename="pascal"):
     name: str
     labels: dict[str, str] | None = None
     created_at: str = ""
+    driver: str = "local"
+    options: dict[str, str] | None = None
 
 
 class VolumesAnswer(Struct, rename="pascal"):
@@ -201,7 +204,7 @@ class VolumesAnswer(Struct, rename="pascal"):
 
 def read_volume(answer: VolumeAnswer) -> Volume:
     """A volume."""
-    return Volume(name=answer.name, labels=answer.labels or {}, created_s=unix_s(answer.created_at))
+    return Volume(answer.name, answer.labels or {}, unix_s(answer.created_at), answer.driver, answer.options or {})
 
 
 class _Pool(Struct, rename="pascal"):
@@ -242,10 +245,15 @@ def read_network(answer: NetworkAnswer) -> Network:
     )
 
 
+class _ImageSettings(Struct, rename="pascal"):
+    volumes: dict[str, Any] | None = None
+
+
 class ImageDetails(Struct, rename="pascal"):
     """GET /images/NAME/json."""
 
     id: str
+    config: _ImageSettings | None = None
     repo_digests: list[str] | None = None
     os: str = ""
     architecture: str = ""
@@ -286,7 +294,8 @@ def read_image(answer: ImageDetails) -> Image:
     """
     digests = tuple(digest for digest in answer.repo_digests or [] if not digest.startswith("<none>"))
     is_containerd = any(digest.endswith(f"@{answer.id}") for digest in digests)
-    return Image(answer.id, unconfirmed=digests) if is_containerd else Image(answer.id, digests)
+    volumes = tuple(answer.config.volumes or ()) if answer.config else ()
+    return Image(answer.id, (), digests, volumes) if is_containerd else Image(answer.id, digests, (), volumes)
 
 
 class ImageAnswer(Struct, rename="pascal"):
@@ -400,6 +409,17 @@ class _PortAnswer(Struct, rename="pascal"):
     public_port: int = 0
 
 
+class _MountAnswer(Struct, rename="pascal"):
+    name: str = ""
+    destination: str = ""
+
+
+def _volumes(mounts: list[_MountAnswer] | None) -> tuple[VolumeUse, ...]:
+    """Only volumes have a name. An engine lists mounts in no fixed order."""
+    named = sorted((one.destination, one.name) for one in mounts or () if one.name)
+    return tuple(VolumeUse(name, target) for target, name in named)
+
+
 class ContainerAnswer(Struct, rename="pascal"):
     """An item of GET /containers/json."""
 
@@ -413,6 +433,7 @@ class ContainerAnswer(Struct, rename="pascal"):
     labels: dict[str, str] | None = None
     network_settings: _NetworkSettings | None = None
     ports: list[_PortAnswer] | None = None
+    mounts: list[_MountAnswer] | None = None
 
 
 _HEALTH = re.compile(r"\((healthy|unhealthy|health: starting)\)$")
@@ -436,6 +457,7 @@ def read_container(answer: ContainerAnswer) -> Container:
         ports=_published((port.public_port, port.private_port, port.type) for port in answer.ports or []),
         node=node_of(answer.names or []),
         image_id=answer.image_id,
+        volumes=_volumes(answer.mounts),
     )
 
 
@@ -511,6 +533,7 @@ class InspectAnswer(Struct, rename="pascal"):
     state: _StateAnswer = field(default_factory=_StateAnswer)
     config: _ConfigAnswer = field(default_factory=_ConfigAnswer)
     network_settings: _InspectedNetwork = field(default_factory=_InspectedNetwork)
+    mounts: list[_MountAnswer] | None = None
 
 
 def read_inspected(answer: InspectAnswer) -> Container:
@@ -530,6 +553,7 @@ def read_inspected(answer: InspectAnswer) -> Container:
         ports=_published(_bound(answer.network_settings.ports or {})),
         node=answer.node.name,
         image_id=answer.image,
+        volumes=_volumes(answer.mounts),
         oom_killed=state.oom_killed if state.status in ("exited", "dead") else None,
     )
 

@@ -599,18 +599,18 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
         with suppress(NotFoundError):
             await self._http.act(what, "POST", path, query, timeout_s=timeout_s, lane=Lane.WAIT)
 
-    async def remove_container(self, container: str) -> None:
+    async def remove_container(self, container: str, *, keep_volumes: bool = False) -> None:
         """Waits for a removal that is already in progress (semantics.md W29)."""
         what = f"remove container {container}"
         for _ in range(REMOVAL_POLLS_MAX):
-            if await self._removed(what, container):
+            if await self._removed(what, container, keep_volumes):
                 return
             await asyncio.sleep(REMOVAL_POLL_S)
         raise UnavailableError(f"could not {what} on {self.endpoint}: timed out waiting for a removal in progress")
 
-    async def _removed(self, what: str, container: str) -> bool:
+    async def _removed(self, what: str, container: str, keep_volumes: bool) -> bool:
         try:
-            query = [("force", "1"), ("v", "1")]
+            query = [("force", "1"), ("v", "0" if keep_volumes else "1")]
             await self._http.remove(what, f"containers/{quote(container)}", query, meaning=remove_kind)
         except ConflictError:
             return False

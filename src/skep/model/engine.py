@@ -159,6 +159,14 @@ class Task:
 
 
 @dataclass(frozen=True, slots=True)
+class VolumeUse:
+    """A volume that a container mounts at the path `target`."""
+
+    name: str
+    target: str
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     """A container from GET /containers/json or from an inspect call.
 
@@ -185,6 +193,7 @@ class Container:
     node: str = ""
     image_id: str = ""
     oom_killed: bool | None = None
+    volumes: tuple[VolumeUse, ...] = ()
 
 
 KILLED_CODE = 137
@@ -196,11 +205,13 @@ class Image:
     """An image on an engine. `digests` are `name@sha256:…` from a registry; a local-only image has none.
 
     `unconfirmed` are the digests of the containerd image store, which also gives one to built and loaded images.
+    `volumes` are the paths of its `VOLUME` instructions.
     """
 
     id: str
     digests: tuple[str, ...] = ()
     unconfirmed: tuple[str, ...] = ()
+    volumes: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,11 +232,13 @@ class ContainerOrigin:
 
 @dataclass(frozen=True, slots=True)
 class Volume:
-    """A named volume of one engine. `created_s` is wall time."""
+    """A named volume of one engine. `created_s` is wall time. `options` are its driver's, and may hold a password."""
 
     name: str
     labels: Mapping[str, str]
     created_s: float
+    driver: str = "local"
+    options: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,7 @@ from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
 from skep.model.stack_objects import VERSION_LABEL, ClusterObject, DataKind, ObjectRef
 from skep.model.views import FieldView, ObjectPlanView
+from skep.planner.compose_projects import PROJECT_LABEL, stop_advice
 
 NAME_MAX = 64
 """SwarmKit's limit for the name of a config or secret."""
@@ -204,8 +205,10 @@ def data_change(kind: DataKind, data: StackData, inventory: Inventory, in_use: C
     return replace(view, change="configured", fields=fields) if fields else view
 
 
-def foreign_network(found: ClusterObject) -> str:
+def foreign_network(found: ClusterObject, wanted_by: str) -> str:
     """Explain that the name of a stack's network is taken."""
+    if found.labels.get(PROJECT_LABEL) == wanted_by:
+        return f"network {found.name} belongs to Compose project {wanted_by}. {stop_advice(wanted_by)}"
     stack = found.labels.get(NAMESPACE_LABEL)
     owner = f"belongs to stack {stack}" if stack else "already exists outside this stack"
     return f"network {found.name} {owner}. Set `external: true` to use it, or choose another name"

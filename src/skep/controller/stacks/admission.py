@@ -15,7 +15,7 @@ from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ObjectRef
-from skep.planner import engine_stacks
+from skep.planner import compose_projects, engine_stacks
 from skep.planner.container_spec import BUILTIN_NETWORKS
 from skep.planner.docker_limits import faults_on
 from skep.planner.service_spec import CONTROLLER_LABEL
@@ -34,6 +34,7 @@ def stack_faults(survey: Survey, *, adopt: bool) -> Iterator[Fault]:
     if adopt and survey.unreachable and survey.before is None:
         yield Fault(f"cannot compare the stack with the services to adopt: {survey.unreachable}")
     yield from _name_faults(survey, adopt)
+    yield from compose_projects.faults(survey.new_workloads(), survey.containers)
     yield from _external_faults(survey)
     yield from _object_faults(survey)
     if survey.cluster.kind is ClusterKind.SWARM:
@@ -156,7 +157,7 @@ def _object_faults(survey: Survey) -> Iterator[Fault]:
     for body in survey.spec.contents.networks:
         found = survey.inventory.objects.get(("network", str(body["Name"])))
         if found and not survey.inventory.owns(found):
-            yield Fault(foreign_network(found), _object_path(survey, "network", found.name))
+            yield Fault(foreign_network(found, survey.spec.name), _object_path(survey, "network", found.name))
     for kind, data in data_of(survey.spec.contents):
         exists = data.deployed_as and (survey.unreachable or (kind, data.deployed_as) in survey.inventory.objects)
         if data.content is None and not data.body.get("Driver") and not exists:

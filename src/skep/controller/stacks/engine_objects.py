@@ -3,6 +3,8 @@
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
+from skep.controller.kept_volumes import describe_kept
+from skep.model.engine import Container
 from skep.model.json import JsonObject, object_at
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
@@ -38,6 +40,12 @@ class EngineObjects:
             if ref := object_of(volume.name):
                 users[ref].update(owners.get(name, name) for name in volume.users)
         return dict(users)
+
+    async def containers(self) -> Sequence[Container]:
+        return await self._engine.containers({})
+
+    async def kept_volumes(self) -> Sequence[str]:
+        return await describe_kept(self._engine, self._stack)
 
     def network_body(self, body: JsonObject) -> JsonObject:
         return engine_stacks.network_body(body)

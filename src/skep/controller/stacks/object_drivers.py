@@ -7,7 +7,7 @@ from typing import get_args
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.engines import StaticClusters
 from skep.controller.stacks.engine_objects import EngineObjects
-from skep.model.engine import ClusterKind
+from skep.model.engine import ClusterKind, Container
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
@@ -57,6 +57,13 @@ class SwarmObjects:
             for kind, name in (*references(service.spec), *previous):
                 users[kind, networks.get(name, name)].add(service.name)
         return dict(users)
+
+    async def containers(self) -> Sequence[Container]:
+        return await self._manager.containers({})
+
+    async def kept_volumes(self) -> Sequence[str]:
+        """A Swarm deletes a task's anonymous volumes with its container."""
+        return ()
 
     def network_body(self, body: JsonObject) -> JsonObject:
         return body

@@ -166,7 +166,7 @@ class StackObjects:
             if found is None:
                 problems += await self._create(spec.key, driver, "network", driver.network_body(body), None)
             elif not inventory.owns(found):
-                problems.append(ObjectProblem("network", found.name, foreign_network(found)))
+                problems.append(ObjectProblem("network", found.name, foreign_network(found, spec.name)))
         for kind, data in data_of(spec.contents):
             if (kind, data.deployed_as) in inventory.objects:
                 continue

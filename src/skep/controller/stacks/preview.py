@@ -15,14 +15,15 @@ from skep.controller.stack_services import ClientLogins, RecentImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
 from skep.model.dataclass import dataclass
-from skep.model.engine import LIVE, Node, PinnedImage, Service, Task
+from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task
 from skep.model.errors import NotFoundError, SkepError
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.stack_objects import ObjectRef
 from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
+from skep.planner.anonymous_volumes import are_used
 from skep.planner.constraints import explain_unmet
-from skep.planner.service_spec import UID_LABEL
+from skep.planner.service_spec import UID_LABEL, WORKLOAD_LABEL
 from skep.planner.stack_objects import data_change, data_of, leftovers, network_change, owned, references
 from skep.planner.stack_service import (
     ServiceChange,
@@ -135,6 +136,8 @@ class ServicePreview:
                 if await self.reconciler.has_newer_image(stored):
                     restarts, note = kept, _TAG_MOVED
         change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
+        if restarts and spec.updating.order == "start-first" and are_used(_containers_of(survey, spec)):
+            note = "; ".join(filter(None, (note, "stops first, to hand over its anonymous volumes")))
         return ServicePlanView(spec.name, change, _with_file_keys(changed), replicas, restarts, note)
 
     async def _effects_on_found(self, survey: Survey, spec: WorkloadSpec) -> tuple[EffectView, ...]:
@@ -148,6 +151,10 @@ class ServicePreview:
 
 
 _TAG_MOVED = "the tag points to a new image"
+
+
+def _containers_of(survey: Survey, spec: WorkloadSpec) -> list[Container]:
+    return [one for one in survey.containers if one.labels.get(WORKLOAD_LABEL) == spec.name]
 
 
 def _counts(effects: Sequence[EffectView]) -> tuple[int, int]:

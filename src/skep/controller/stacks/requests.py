@@ -19,7 +19,7 @@ from skep.model.errors import Fault, InvalidError, RefusedError, UnavailableErro
 from skep.model.spec import Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
 from skep.model.views import ApplyOptions, ChangeView, ObjectPlanView, PlanView, ServicePlanView, StackPlanView
-from skep.planner import engine_stacks
+from skep.planner import compose_projects, engine_stacks
 from skep.planner.messages import explain_field
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
@@ -192,6 +192,7 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
 
 def _notes(survey: Survey, before: SpecDocument | None) -> list[str]:
     notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
+    notes += compose_projects.notes(survey.new_workloads(), survey.containers)
     if survey.unreachable:
         notes.append(f"not compared with the cluster, and the deploy waits for it: {survey.unreachable}")
     if before and before.paused and not before.paused.automatic:

@@ -13,7 +13,7 @@ from skep.controller.stacks.objects import StackObjects, contents_of, take_inven
 from skep.controller.stacks.workloads import workloads_of
 from skep.controller.workloads import CONTAINERS
 from skep.model.dataclass import dataclass
-from skep.model.engine import ClusterKind, ClusterSnapshot, Service
+from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
@@ -57,6 +57,7 @@ class Survey:
     driver: ObjectDriver | None = None
     manager: Engine | None = None
     services: Mapping[str, Service] = field(default_factory=dict)
+    containers: Sequence[Container] = ()
     unreachable: str = ""
     rollback: Deploy | None = None
 
@@ -80,6 +81,10 @@ class Survey:
         """The stack's workload of this name, unless it is being deleted."""
         found = self.stored.get(name)
         return found if found and found.owner and found.owner.stack == self.spec.name and not found.removed else None
+
+    def new_workloads(self) -> list[WorkloadSpec]:
+        """The services that the request starts for the first time."""
+        return [one for one in self.workloads if not self.own_workload(one.name) and one.name not in self.services]
 
     def orphans(self) -> list[str]:
         """The names of the stack's services that are in no file."""
@@ -155,7 +160,9 @@ class Surveyor:
                 services = {service.name: service for service in await manager.services()} if manager else {}
                 inventory = await take_inventory(driver, spec.name)
                 live = replace(survey, inventory=inventory, driver=driver, manager=manager, services=services)
-                return await self._with_versions(live)
+                live = await self._with_versions(live)
+                needs_containers = manager is None or live.new_workloads()
+                return replace(live, containers=await driver.containers()) if needs_containers else live
         except (NotReadyError, UnavailableError) as error:
             return await self._with_versions(replace(survey, unreachable=str(error)))
 

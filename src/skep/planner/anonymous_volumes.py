@@ -1,0 +1,132 @@
+"""Decides which volumes a stack's container on a plain Engine gets for its anonymous mounts and its image's `VOLUME`s.
+
+Docker would tie such a volume to one container. skep names and labels it instead, so that the engine alone remembers
+it. The volumes of one replica form a numbered *set*, which passes from a container to its replacement. Slots cannot
+serve as these numbers, because a replacement may get another slot.
+"""
+
+import posixpath
+import re
+import zlib
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from skep.model.dataclass import dataclass
+from skep.model.engine import Container, Volume
+from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+
+OWNER_LABEL = "skep.anonymous.of"
+_SET_LABEL = "skep.anonymous.set"
+_TARGET_LABEL = "skep.anonymous.target"
+_LINK_LABEL = "skep.anonymous.link"
+"""Marks an empty volume that stands for a volume that Docker named, since labels cannot be added to that one."""
+
+_DOCKER_NAME = re.compile(r"[0-9a-f]{64}")
+_OWN_NAME = re.compile(r".+\.[0-9]+\.[a-zA-Z0-9-]*\.[0-9a-f]{8}")
+_PATH_CHARS = 60
+
+
+@dataclass(frozen=True, slots=True)
+class KeptVolume:
+    """The volume that set `number` of a workload has at the path `target`."""
+
+    workload: str
+    number: int
+    target: str
+    name: str
+
+    @property
+    def is_link(self) -> bool:
+        return is_named_by_docker(self.name)
+
+    @property
+    def record(self) -> str:
+        """The name of the volume that carries the labels."""
+        return f"skep.link.{self.name[:12]}" if self.is_link else self.name
+
+    @property
+    def labels(self) -> dict[str, str]:
+        link = {_LINK_LABEL: self.name} if self.is_link else {}
+        return {OWNER_LABEL: self.workload, _SET_LABEL: str(self.number), _TARGET_LABEL: self.target, **link}
+
+
+def is_named_by_docker(volume: str) -> bool:
+    """Whether a volume has the random name of an anonymous one."""
+    return _DOCKER_NAME.fullmatch(volume) is not None
+
+
+def _is_anonymous(volume: str) -> bool:
+    """Whether Docker or skep chose the volume's name."""
+    return is_named_by_docker(volume) or _OWN_NAME.fullmatch(volume) is not None
+
+
+def are_used(containers: Iterable[Container]) -> bool:
+    """Whether one of the containers has an anonymous volume."""
+    return any(_is_anonymous(volume.name) for container in containers for volume in container.volumes)
+
+
+def read_kept(volumes: Iterable[Volume]) -> list[KeptVolume]:
+    """The kept volumes that these volumes are, or stand for."""
+    return [
+        KeptVolume(labels[OWNER_LABEL], int(labels[_SET_LABEL]), labels[_TARGET_LABEL], labels.get(_LINK_LABEL, name))
+        for name, labels in sorted((one.name, one.labels) for one in volumes)
+        if {OWNER_LABEL, _TARGET_LABEL} <= labels.keys() and labels.get(_SET_LABEL, "").isdecimal()
+    ]
+
+
+def new_volume(workload: str, number: int, target: str) -> KeptVolume:
+    """The name shows the path to people. The checksum tells similar paths apart."""
+    path = re.sub(r"[^a-zA-Z0-9]+", "-", target).strip("-")[-_PATH_CHARS:]
+    return KeptVolume(workload, number, target, f"{workload}.{number}.{path}.{zlib.crc32(target.encode()):08x}")
+
+
+def set_of(container: Container, kept: Iterable[KeptVolume]) -> int:
+    """The number of the container's set, or 0 if it has none."""
+    names = {one.name for one in container.volumes}
+    return next((one.number for one in kept if one.name in names), 0)
+
+
+def unknown_volumes(workload: str, container: Container, kept: Sequence[KeptVolume]) -> list[KeptVolume]:
+    """The volumes that Docker named for this container and that are in no set yet, with the set that they join."""
+    known = {one.name for one in kept}
+    number = set_of(container, kept) or _unused_number({one.number for one in kept})
+    found = (one for one in container.volumes if is_named_by_docker(one.name) and one.name not in known)
+    return [KeptVolume(workload, number, one.target, one.name) for one in found]
+
+
+def choose_set(kept: Iterable[KeptVolume], in_use: Collection[int], preferred: Iterable[int]) -> int:
+    """The first free set among `preferred`, or else the lowest free one, or else a new one."""
+    numbers = sorted({one.number for one in kept})
+    return next((n for n in (*preferred, *numbers) if n in numbers and n not in in_use), _unused_number(numbers))
+
+
+def _unused_number(numbers: Collection[int]) -> int:
+    return max(numbers, default=0) + 1
+
+
+def targets(body: JsonObject, image_volumes: Iterable[str]) -> list[str]:
+    """The paths at which Docker would give the container an anonymous volume."""
+    mounts = {_clean(value_at(one, "Target")): one for one in list_at(body, "HostConfig", "Mounts")}
+    written = {
+        path for path, one in mounts.items() if value_at(one, "Type") == "volume" and not value_at(one, "Source")
+    }
+    return sorted(written | (set(map(_clean, image_volumes)) - mounts.keys()))
+
+
+def with_volumes(body: JsonObject, names: Mapping[str, str]) -> dict[str, Json]:
+    """Mount the volumes in `names`, which goes by target."""
+    mounts = {_clean(value_at(one, "Target")): object_at(one) for one in list_at(body, "HostConfig", "Mounts")}
+    for target, name in sorted(names.items()):
+        mounts[target] = {"Type": "volume", "Target": target, **mounts.get(target, {}), "Source": name}
+    host = {**object_at(body, "HostConfig"), "Mounts": list(mounts.values())}
+    return {**body, "HostConfig": host} if names else dict(body)
+
+
+def as_created(body: JsonObject, live: JsonObject, image: JsonObject) -> dict[str, Json]:
+    """Give a body the kept volumes of an inspected container, so that the two can be compared."""
+    sources = {_clean(value_at(m, "Target")): str(value_at(m, "Source")) for m in list_at(live, "HostConfig", "Mounts")}
+    wanted = targets(body, object_at(image, "Volumes"))
+    return with_volumes(body, {path: sources[path] for path in wanted if _is_anonymous(sources.get(path, ""))})
+
+
+def _clean(path: Json) -> str:
+    return posixpath.normpath("/" + str(path).lstrip("/"))
