@@ -38,7 +38,18 @@ VALUES = st.recursive(
 
 @given(value=VALUES, ascii_only=st.booleans())
 def test_json_is_printed_as_the_standard_library_prints_it(value: Any, ascii_only: bool) -> None:
-    assert "\n".join(json_lines(value, ascii_only=ascii_only)) == json.dumps(value, indent=2, ensure_ascii=ascii_only)
+    usual = json.dumps(value, indent=2, ensure_ascii=ascii_only)
+    escaped = "".join(one if one.isprintable() or one == "\n" else json.dumps(one)[1:-1] for one in usual)
+    assert "\n".join(json_lines(value, ascii_only=ascii_only)) == escaped
+
+
+@pytest.mark.parametrize("character", "\x1b\x7f\x85\x9b\u061c\u200f\u2028\u202e\u2066\ufeff\U000e0041", ids=ascii)
+def test_control_and_direction_characters_are_escaped(character: str) -> None:
+    value = {f"key{character}": [f"é{character}31m日本"]}
+    for lines, read in ((json_lines(value), json.loads), (yaml_lines(value), _read)):
+        assert all(map(str.isprintable, lines))
+        assert "日本" in "".join(lines)
+        assert read("\n".join(lines)) == value
 
 
 @given(value=VALUES)

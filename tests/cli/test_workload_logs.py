@@ -28,7 +28,7 @@ from tests.e2e.waiting import eventually
 from tests.fakes.logs import EPOCH_NS, LoggingContainer
 
 LOGS = ("workload", "logs", "web")
-ESCAPES = "\x1b[31mred\x1b[2J\x1b]0;title\x07\x9b\tend"
+ESCAPES = "\x1b[31mred\x1b[2J\x1b]0;title\x07\x9b\u202e\tend"
 
 
 @pytest.fixture

@@ -339,14 +339,18 @@ KEY_CHARACTERS_MAX = 500
 
 
 def json_lines(value: Any, *, ascii_only: bool = False) -> list[str]:
-    """The lines of `json.dumps(value, indent=2)`. `ascii_only` escapes all other characters."""
-    lines = _json_lines(value)
-    return [_in_ascii(line) for line in lines] if ascii_only else lines
+    """The lines of `json.dumps(value, indent=2)`, each passed through `printable_json`."""
+    return [printable_json(line, ascii_only=ascii_only) for line in _json_lines(value)]
 
 
-def _in_ascii(line: str) -> str:
-    """Non-ASCII characters occur only inside strings. Above 16 bits they become surrogate pairs."""
-    return "".join(one if one <= "~" else _units(one) for one in line)
+def printable_json(line: str, *, ascii_only: bool = False) -> str:
+    """Escape the characters that could control a terminal or reorder its text, or with `ascii_only` all but ASCII.
+
+    In a line of JSON they occur only inside strings. Above 16 bits they become surrogate pairs.
+    """
+    if line.isprintable() and (line.isascii() or not ascii_only):
+        return line
+    return "".join(one if one.isprintable() and (one <= "~" or not ascii_only) else _units(one) for one in line)
 
 
 def _units(one: str) -> str:

@@ -21,6 +21,7 @@ from skep.cli.output import (
     is_utf8,
     moment,
     plain,
+    printable_json,
     say,
     show,
     soon,
@@ -275,7 +276,7 @@ def _follow(client: Client, key: str, since: tuple[int, float], form: str) -> No
             if form == "json":
                 from json import dumps  # noqa: PLC0415
 
-                say(dumps(found, ensure_ascii=not is_utf8()))
+                say(printable_json(dumps(found, ensure_ascii=False), ascii_only=not is_utf8()))
             elif form == "yaml":
                 say("---")
                 emit(found, form, list)

@@ -163,6 +163,7 @@ _CONTROLS = (
     r"|\x1b\[[0-?]*[ -/]*[@-~]"  # cursor movement and other control sequences
     r"|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)"  # window title, clipboard and links
     r"|[\x00-\x08\x0a-\x1f\x7f-\x9f]"
+    r"|[\u202a-\u202e\u2066-\u2069]"  # overrides of the writing direction
 )
 
 
