@@ -51,7 +51,7 @@ either_copy = pytest.mark.parametrize("take", [backup, snapshot])
     ],
     ids=["nothing", "more", "fewer", "other", "fewer others"],
 )
-@pytest.mark.parametrize("take", [backup])
+@either_copy
 def test_containers_on_engines_run_on(after: dict[str, object], take: Copy) -> None:
     async def main() -> None:
         sim = simulation(1)

@@ -187,6 +187,7 @@ class ContainerBackend:
             # A job serves no traffic, so all old containers may stop at once.
             max_unavailable=size if spec.restart.once else unavailable,
             removed=document.removed,
+            spec_ms=document.spec_ms,
             limits=replace(
                 self._limits,
                 parallel=min(PARALLEL_MAX, QUEUED * self._call_limit * max(1, there)),

@@ -25,6 +25,7 @@ from skep.model.images import is_of_tag
 from skep.model.json import Json, JsonObject, object_at
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
+from skep.model.spec_time import spec_ms_of
 from skep.model.state import Adopted, Desired, Entry, Health, Life, Member, Observed, Phase
 from skep.planner import anonymous_volumes, container_spec, data_mounts, service_spec
 from skep.planner.container_spec import image_asked_for, matches_body
@@ -297,6 +298,7 @@ class ContainerActuator:
             foreign=marks.foreign,
             completed=int(workload.spec.restart.may_complete and succeeded),
             detail=container_spec.detail_of(container),
+            spec_ms=spec_ms_of(container.labels),
         )
 
     # --- Actions
@@ -362,7 +364,8 @@ class ContainerActuator:
     def _body(self, desired: Desired, entry: Entry) -> dict[str, Json]:
         """Build the create request from the template that the entry was planned with."""
         rendered, fingerprint = self._template(desired, entry)
-        return container_spec.labelled(rendered, self._workload.uid, entry.slot or "", entry.request, fingerprint)
+        uid, slot = self._workload.uid, entry.slot or ""
+        return container_spec.labelled(rendered, uid, slot, entry.request, fingerprint, desired.spec_ms)
 
     def _template(self, desired: Desired, planned: Entry | Member) -> tuple[JsonObject, str]:
         """Return the rendered template of a new container, and its fingerprint."""
