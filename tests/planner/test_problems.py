@@ -140,6 +140,13 @@ def test_a_nodes_problem_says_who_acts(facts: NodeFacts, expected: tuple[str, At
     assert (problem and (problem.reason, problem.attention)) == expected
 
 
+@pytest.mark.parametrize(("role", "commands"), [("worker", ["rm"]), ("manager", ["demote", "rm"])])
+def test_a_dead_manager_is_demoted_before_it_is_removed(role: str, commands: list[str]) -> None:
+    problem = node_problem(node("down", role=role))
+    assert problem is not None
+    assert problem.advice.split("`")[1::2] == [f"docker node {command} 1" for command in commands]
+
+
 # --- One cause, one problem
 
 

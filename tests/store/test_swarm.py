@@ -385,6 +385,20 @@ async def test_a_manager_of_another_swarm_does_not_empty_the_store(swarm: StoreS
 
 
 @virtual
+async def test_a_starting_server_creates_no_store_while_only_another_swarm_responds(swarm: StoreSwarm) -> None:
+    await swarm.store().put("spec/web", b"1")
+    other = StoreSwarm()
+    swarm.silent.add(0)
+    store = ReplicatedStore(SwarmDriver([Manager(swarm, 0, Link()), Manager(other, 1, Link())], "skep", KEY))
+    with pytest.raises(UnavailableError, match="a new store is created only if all managers"):
+        await store.acquire("second")
+    assert not other.objects.listed("config")
+    swarm.silent.clear()
+    await store.refresh()
+    assert await values(store) == {"spec/web": b"1"}
+
+
+@virtual
 async def test_removing_the_head_empties_the_store(swarm: StoreSwarm) -> None:
     await (store := swarm.store()).put("a", noise(1))
     swarm.objects.remove("config", HEAD)

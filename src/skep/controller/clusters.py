@@ -2,7 +2,8 @@
 
 A Swarm formed by a manager group has the stored document `cluster/NAME`, which that group's reconciles write. A
 *static* cluster is defined in the settings. It has no document, and its state comes from its engines, until a
-group of hosts takes its managers over.
+group of hosts takes its managers over. Only the ID of its Swarm is stored, so that a rebuilt manager with a Swarm of
+its own does not get a second copy of everything.
 """
 
 import asyncio
@@ -10,6 +11,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from math import inf
 
 from skep.controller import rounds
 from skep.controller.engines import StaticClusters
@@ -17,13 +19,21 @@ from skep.controller.machine_identity import REPLACE_TAG, fingerprint, made_of, 
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo
-from skep.model.errors import ConflictError, InvalidError, NotFoundError, NotReadyError, SkepError
+from skep.model.errors import (
+    ConflictError,
+    InvalidError,
+    NotFoundError,
+    NotReadyError,
+    RefusedError,
+    SkepError,
+    UnavailableError,
+)
 from skep.model.machine import InstanceDescription, Membership
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import ClusterManager, ClusterState, Record, Role
 from skep.ports import Clock, Engine, Engines, Joins, LendsHosts, Plugins, Store, can
 from skep.specs.canonical import to_json
-from skep.store.documents import TEXTS_MAX, SpecDocument, cluster_path, decode, encode, first_spec, spec_of
+from skep.store.documents import SWARMS_PATH, TEXTS_MAX, SpecDocument, cluster_path, decode, encode, first_spec, spec_of
 
 # --- Clusters and their managers
 
@@ -46,6 +56,9 @@ PATIENCE_S = 1.5
 
 PATIENCE_MAX_S = 30.0
 """The timeout doubles up to this limit while no manager responds in time, since the host may be busy."""
+
+CONFIRMED_S = 1.0
+"""How long a confirmed Swarm ID is not read again. Leaving a Swarm and forming another one takes longer."""
 
 NO_LEADER = "has no leader"
 
@@ -79,6 +92,7 @@ class ClusterRegistry:
         self._static = static
         self._last_good: dict[str, tuple[str, float]] = {}
         self._patience_s: dict[str, float] = {}
+        self._confirmed_s: dict[str, float] = {}
         self._term: int | None = None
         self._formers: Formers = _nobody
         self._joined_by: JoinedBy = _nothing
@@ -101,6 +115,9 @@ class ClusterRegistry:
         states = [decode(ClusterState, stored.value) for stored in await self._store.list("cluster/")]
         self._standing = {state.name for state in states}
         self._static.taken_over = {state.name for state in states if state.on_hosts}
+        swarms = {one.key.removeprefix(SWARMS_PATH): one.value for one in await self._store.list(SWARMS_PATH)}
+        for name in self._static.names():
+            self._static.expect(name, swarms.get(name, b"").decode(errors="replace"))
 
     def standing(self) -> frozenset[str]:
         """Return the static clusters and those with a document. Freeing a manager group keeps the document."""
@@ -130,7 +147,7 @@ class ClusterRegistry:
         if not name:
             return await self.state(await self._only())
         if self._static.has(name):
-            return _state_of(await self._static.sight(name))
+            return await self._static_state(name)
         stored = await self._store.get(cluster_path(name))
         if stored is not None:
             return decode(ClusterState, stored.value)
@@ -138,6 +155,61 @@ class ClusterRegistry:
         raise NotReadyError(
             unplaced(name, names) or await self.elsewhere(name) or f"cluster {name} has no managers yet"
         )
+
+    async def _static_state(self, name: str) -> ClusterState:
+        """The leader remembers the first Swarm that it finds. After a failed write, the next call tries again."""
+        state = _state_of(await self._static.sight(name))
+        if self._term and state.id and self._static.has(name) and not self._static.swarm_id(name):
+            self._static.expect(name, state.id)
+            try:
+                await self._store.put(SWARMS_PATH + name, state.id.encode(), term=self._term)
+            except SkepError as error:
+                self._static.expect(name, "")
+                log.warning("cannot store the ID of a Swarm", cluster=name, reason=str(error))
+        return replace(state, id=self._static.swarm_id(name) or state.id)
+
+    async def accept(self, name: str, swarm_id: str) -> None:
+        """Make another Swarm the cluster's. Raises RefusedError unless it responds, and the previous one does not."""
+        if why := unplaced(name, await self.names()):
+            raise NotFoundError(why)
+        if not self._static.has(name):
+            raise RefusedError(f"cluster {name} is formed by a group, which decides on its Swarm")
+        before, endpoints = self._static.swarm_id(name), [e.endpoint for e in self._static.known(name).engines]
+        infos = zip(endpoints, await asyncio.gather(*map(self._info, endpoints)), strict=True)
+        found = {info.cluster_id: endpoint for endpoint, info in infos if info and info.cluster_id}
+        if swarm_id == before:
+            raise RefusedError(f"cluster {name} is Swarm {swarm_id} already")
+        if swarm_id not in found:
+            others = "".join(f"; {endpoint} manages {one}" for one, endpoint in found.items())
+            raise RefusedError(f"no engine of cluster {name} manages Swarm {swarm_id}{others}")
+        if before in found:
+            raise RefusedError(
+                f"everything would run twice: {found[before]} still manages Swarm {before}. To leave that Swarm "
+                f"behind, remove its managers from cluster {name} in the settings first"
+            )
+        await self._store.put(SWARMS_PATH + name, swarm_id.encode(), term=self._term)
+        self._static.expect(name, swarm_id)
+        self._last_good.pop(name, None)
+        await self._static.sight(name)
+
+    async def confirm(self, name: str, manager: Engine) -> None:
+        """Raise UnavailableError unless a cached manager still belongs to the cluster's Swarm.
+
+        Call this before concluding that a service is gone: it is missing from a new Swarm too.
+        """
+        now_s = self._clock.monotonic_s()
+        if now_s - self._confirmed_s.get(manager.endpoint, -inf) < CONFIRMED_S:
+            return
+        if why := await self._why_not(manager.endpoint, (await self.state(name)).id):
+            raise UnavailableError(f"{manager.endpoint} {why}")
+        self._confirmed_s[manager.endpoint] = now_s
+
+    async def _forget_swarm(self, name: str) -> None:
+        """Groups that take over a cluster of the settings may dissolve its Swarm, or form another one."""
+        if await self._store.get(SWARMS_PATH + name):
+            await self._store.delete(SWARMS_PATH + name, term=self._term)
+        if self._static.defines(name):
+            self._static.expect(name, "")
 
     def joined_by(self, group: str) -> str:
         return self._joined_by(group)
@@ -148,10 +220,17 @@ class ClusterRegistry:
             raise NotReadyError(why)
         return names[0]
 
+    async def why_apart(self, name: str) -> str:
+        """Say that the cluster's managers live on another server, or that only another Swarm responds, or return ""."""
+        if not self._static.has(name):
+            return await self.elsewhere(name)
+        other = self._static.other_swarm(name)
+        return _is_another_swarm(self._static.known(name), other) if other else ""
+
     async def manager(self, name: str) -> Engine:
         """Ask all known managers at once and take the first that has a quorum; the last good one is asked first."""
         state = await self.state(name)
-        if not self._static.has(state.name) and (why := await self.elsewhere(state.name)):
+        if why := await self.why_apart(state.name):
             raise NotReadyError(why)
         if not state.id and not self._static.has(state.name):
             raise NotReadyError(_why_unknown(state))
@@ -290,6 +369,7 @@ class ClusterRegistry:
 
     async def forget(self, name: str) -> None:
         """Delete the cluster's document after its last manager is destroyed."""
+        await self._forget_swarm(name)
         await self._store.delete(cluster_path(name), term=self._term)
         self._standing.discard(name)
         self._static.taken_over.discard(name)
@@ -323,6 +403,14 @@ def _why_unknown(state: ClusterState) -> str:
     return (
         f"no manager of cluster {state.name} has responded with a quorum yet. "
         f"If most of them are gone for good: skep recover {state.name}"
+    )
+
+
+def _is_another_swarm(sight: ClusterSnapshot, other: str) -> str:
+    errors = "; ".join(e.error for e in sight.engines if e.error)
+    return (
+        f"the Swarm of cluster {sight.name} does not respond: {errors}. If it is gone for good, run everything on the "
+        f"new one with `skep cluster accept {sight.name} {other}`"
     )
 
 

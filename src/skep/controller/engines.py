@@ -120,6 +120,7 @@ class _Endpoint:
     due_s: time of the next probe.
     heard_s: time of the last successful call other than a probe.
     silent_since_s, failed_probes, reasons: describe the current outage.
+    other_swarm: the ID of its Swarm, if that is not the cluster's. It then counts as unreachable.
     """
 
     state: EngineState
@@ -128,6 +129,7 @@ class _Endpoint:
     heard_s: float = float("-inf")
     silent_since_s: float | None = None
     failed_probes: int = 0
+    other_swarm: str = ""
     reasons: set[str] = field(default_factory=set)
     probe: asyncio.Task[None] | None = None
     befallen: dict[str, None] = field(default_factory=dict)
@@ -141,11 +143,13 @@ class _Cluster:
     silent: the engines that are in an outage.
     sight: the current state, until an engine's state changes. `shown` is the last one that was announced.
     probing, probed_s, announcing, wakes: the batches of a large cluster.
+    swarm_id: the Swarm that its managers must belong to, or "" for any.
     """
 
     name: str
     endpoints: dict[str, _Endpoint]
     locations: ContainerLocations
+    swarm_id: str = ""
     silent: dict[str, _Endpoint] = field(default_factory=dict)
     sight: ClusterSnapshot | None = None
     probing: asyncio.Task[object] | None = None
@@ -190,6 +194,27 @@ class StaticClusters:
     def defines(self, name: str) -> bool:
         """Whether the settings have the cluster, even if it is taken over."""
         return name in self._clusters
+
+    def swarm_id(self, name: str) -> str:
+        """Return the ID of the Swarm that the cluster must be, or ""."""
+        return self._cluster(name).swarm_id
+
+    def expect(self, name: str, swarm_id: str) -> None:
+        """Use only the managers of this Swarm from now on. "" admits any."""
+        cluster = self._cluster(name)
+        if swarm_id == cluster.swarm_id:
+            return
+        cluster.swarm_id = swarm_id
+        for endpoint in cluster.endpoints.values():
+            if endpoint.other_swarm or endpoint.state.cluster_id not in ("", swarm_id):
+                endpoint.due_s, endpoint.failed_probes, endpoint.other_swarm = -inf, 0, ""
+
+    def other_swarm(self, name: str) -> str:
+        """Return the ID of another Swarm if only its managers respond, otherwise ""."""
+        endpoints = self._cluster(name).endpoints.values()
+        if any(e.state.answers and e.state.kind is ClusterKind.SWARM for e in endpoints):
+            return ""
+        return next((e.other_swarm for e in endpoints if e.other_swarm), "")
 
     async def sight(self, name: str) -> ClusterSnapshot:
         """Probe the engines that are due, concurrently, and return the cluster's state.
@@ -329,15 +354,24 @@ class StaticClusters:
         except SkepError as error:
             self._failed(cluster, endpoint, str(error))
         else:
-            cluster.update(endpoint, _described(endpoint.state, info))
-            endpoint.due_s = self._clock.monotonic_s() + TRUST_S
-            self._mark_reachable(cluster, endpoint)
+            self._answered(cluster, endpoint, _described(endpoint.state, info))
         finally:
             endpoint.probe = None
         self._notify(cluster)
 
-    def _failed(self, cluster: _Cluster, endpoint: _Endpoint, error: str) -> None:
+    def _answered(self, cluster: _Cluster, endpoint: _Endpoint, state: EngineState) -> None:
+        if cluster.swarm_id and state.cluster_id not in ("", cluster.swarm_id):
+            cluster.update(endpoint, replace(state, cluster_id="", heard=False))
+            error = f"{state.endpoint} manages another Swarm ({state.cluster_id}, not {cluster.swarm_id})"
+            self._failed(cluster, endpoint, error, other_swarm=state.cluster_id)
+            return
+        cluster.update(endpoint, state)
+        endpoint.due_s, endpoint.other_swarm = self._clock.monotonic_s() + TRUST_S, ""
+        self._mark_reachable(cluster, endpoint)
+
+    def _failed(self, cluster: _Cluster, endpoint: _Endpoint, error: str, other_swarm: str = "") -> None:
         """Record a failed probe. The outage counts from the start of the probe, not from its timeout."""
+        endpoint.other_swarm = other_swarm
         if endpoint.silent_since_s is None:
             self._mark_unreachable(cluster, endpoint, error, max(endpoint.asked_s, endpoint.heard_s))
         endpoint.failed_probes += 1

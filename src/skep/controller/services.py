@@ -172,6 +172,7 @@ class Workload:
     drops_grace: this revision changes StopGrace to 0, which FIRST_FORMAT cannot express.
     platforms: the image's platforms, if known.
     accepted_s: the wall time at which the revision was stored.
+    has_run: its service has existed.
     last_complete: the revision to restore if this release fails.
     awaits_image: groups are still copying the image to their machines, so the tag is not pinned yet.
     """
@@ -190,6 +191,7 @@ class Workload:
     platforms: tuple[str, ...] = ()
     accepted_s: float = 0.0
     spec_ms: int = 0
+    has_run: bool = False
     last_complete: "Workload | None" = None
     awaits_image: bool = False
     group_images: GroupImages | None = None
@@ -317,6 +319,7 @@ class ServiceBackend:
             is_asked_anew=document.generation > record.observed_generation,
             accepted_s=accepted_s,
             spec_ms=asked.spec_ms,
+            has_run=bool(record.settled or record.ledger.applied),
             awaits_image=bool(loading) and pins,
             group_images=self._group_images,
             memory_kills=self._memory_kills,
@@ -506,20 +509,26 @@ class ServiceActuator:
         if workload.gone or (workload.engine is None and not workload.formed):
             return Observed()
         if workload.engine is None:
-            return Observed(silent=frozenset({EVERYTHING}), why=await self._clusters.elsewhere(workload.cluster))
+            return Observed(silent=frozenset({EVERYTHING}), why=await self._clusters.why_apart(workload.cluster))
         try:
-            return await self._observe(workload.engine, desired)
-        except (UnavailableError, NotFoundError):
+            return await self._observe_confirmed(workload.engine, desired)
+        except (UnavailableError, NotFoundError, NotReadyError):
             self._clusters.doubt(workload.cluster)
         rounds.leave()
         try:
             # This manager may be cut off from the leader, so try another one.
             engine = await self._clusters.manager(workload.cluster)
             self.workload = self._workload = replace(workload, engine=engine)
-            return await self._observe(engine, desired)
+            return await self._observe_confirmed(engine, desired)
         except (UnavailableError, NotFoundError, NotReadyError) as error:
             self._clusters.doubt(workload.cluster)
             return Observed(silent=frozenset({EVERYTHING}), why=str(error))
+
+    async def _observe_confirmed(self, engine: Engine, desired: Desired) -> Observed:
+        observed = await self._observe(engine, desired)
+        if self._workload.has_run and not observed.members:
+            await self._clusters.confirm(self._workload.cluster, engine)
+        return observed
 
     async def _observe(self, engine: Engine, desired: Desired) -> Observed:
         workload = self._workload

@@ -150,7 +150,8 @@ def _unmanaged_problem(facts: NodeFacts) -> ProblemView:
     node = facts.node
     command = f"skep cluster describe {node.cluster}"
     if node.node_id:
-        advice = f"Start its machine, or remove the node with `docker node rm {node.node_id}`."
+        demotion = f"`docker node demote {node.node_id}` and " if node.role == Role.MANAGER else ""
+        advice = f"Start its machine, or remove the node with {demotion}`docker node rm {node.node_id}`."
         return _on_node(
             facts, Attention.NEEDS_YOU, "NodeDown", "node is down, and no group replaces it", advice, command
         )
@@ -178,8 +179,8 @@ def _drain_problem(facts: NodeFacts) -> ProblemView:
 # --- Clusters
 
 
-def cluster_problem(cluster: ClusterSummary) -> ProblemView:
-    """Describe the outage of a stale cluster."""
+def cluster_problem(cluster: ClusterSummary, other_swarm: str = "") -> ProblemView:
+    """Describe the outage of a stale cluster. `other_swarm` is the ID of another Swarm, if only that one responds."""
     is_swarm = cluster.kind == "swarm"
     outage = ProblemView(
         id=f"cluster/{cluster.id}",
@@ -197,6 +198,16 @@ def cluster_problem(cluster: ClusterSummary) -> ProblemView:
         else "Check the engines, and the network of skep's host.",
         command=f"skep cluster describe {cluster.id}",
     )
+    if other_swarm:
+        return replace(
+            outage,
+            attention=Attention.NEEDS_YOU,
+            reason="OtherSwarm",
+            cause="only a manager of another Swarm responds",
+            next="skep continues when its own Swarm responds",
+            advice="Bring back the Swarm's managers. If they are gone for good, accept the new Swarm.",
+            command=f"skep cluster accept {cluster.id} {other_swarm}",
+        )
     if LIVES_ELSEWHERE not in cluster.error:
         return outage
     told = replace(outage, cause=ELSEWHERE.cause, advice=ELSEWHERE.advice, command=ELSEWHERE.command)
@@ -229,6 +240,7 @@ class Causes:
     """Collects the problems of one moment. Call `add` for each symptom, then `problems`.
 
     `current` are the incidents of nodes that are in trouble now, and `earlier` those of the previous moment.
+    `other_swarms` has the ID of the Swarm that responds in a cluster's place.
     """
 
     def __init__(
@@ -237,8 +249,9 @@ class Causes:
         current: Sequence[Incident],
         earlier: Sequence[Incident],
         wall_s: float,
+        other_swarms: Mapping[str, str] | None = None,
     ) -> None:
-        self._outages = {cluster.id: cluster_problem(cluster) for cluster in outages}
+        self._outages = {one.id: cluster_problem(one, (other_swarms or {}).get(one.id, "")) for one in outages}
         self._current = {incident.node.id for incident in current}
         self._wall_s = wall_s
         before = {one.node.id: one.problem for one in earlier}

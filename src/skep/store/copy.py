@@ -11,14 +11,14 @@ from itertools import islice
 from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.ports import Store
-from skep.store.documents import CLOSED_PATH, Closed, decode, encode
+from skep.store.documents import CLOSED_PATH, SWARMS_PATH, Closed, decode, encode
 from skep.store.state_dir import KEY_DOCUMENT, PEERS_DOCUMENT
 
 Documents = Mapping[str, bytes]
 
 WRITTEN_AT_ONCE = 1000
 
-_NO_STATE = ("secret/", "event/", "overview/", "servers/")
+_NO_STATE = ("secret/", "event/", "overview/", "servers/", SWARMS_PATH)
 """Any server writes these documents. A store that has no others counts as empty."""
 
 

@@ -184,6 +184,10 @@ def cluster_path(name: str) -> str:
     return f"cluster/{name}"
 
 
+SWARMS_PATH = "swarm/"
+"""Followed by the name of a cluster in the settings. The document is the ID of its Swarm, as plain text."""
+
+
 def host_path(cluster: str | None = None, address: str = "") -> str:
     """The store path of a `HostRecord`. With fewer arguments, the prefix of a cluster's records, or of all."""
     return "host/" if cluster is None else f"host/{cluster}/{address}"

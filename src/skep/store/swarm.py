@@ -57,7 +57,6 @@ class SwarmDriver:
         self._segments = Segments(self._managers, self._cipher, name, f"skep-segment-{short}-")
         self._upkeep = Upkeep(self._segments)
         self._written: str | None = None
-        self._exists = False
 
     async def read(self, known: Position | None) -> Update[Position]:
         known = known or Position()
@@ -88,7 +87,7 @@ class SwarmDriver:
         manifest = Manifest(encode_head(head), before.sequence + 1, writers, runs, recent)
         label = self._cipher.seal_manifest(manifest)
         await self._managers.write(partial(self._replace, config, label))
-        self._written, self._exists = label, True
+        self._written = label
         self._upkeep.committed(older, set(proposal.suspects) - segments_of(runs), documents)
         return Position(label, manifest, head)
 
@@ -108,10 +107,9 @@ class SwarmDriver:
     async def _current(self, known: Position) -> tuple[ClusterObject | None, Position]:
         """The head config and its state. Any state but this driver's last successful commit ends its upkeep."""
         try:
-            config, position = await self._managers.read(partial(self._inspect, known), existed=self._exists)
+            config, position = await self._managers.read(partial(self._inspect, known), unanimous=True)
         except NotFoundError:
             config, position = None, Position()
-        self._exists = config is not None
         if position.label != self._written:
             await self._upkeep.abandon()
         return config, position

@@ -32,10 +32,10 @@ class Managers:
     def preferred(self) -> Engine:
         return self._engines[0]
 
-    async def read(self, call: Callable[[Engine], Awaitable[T]], *, existed: bool = False) -> T:
+    async def read(self, call: Callable[[Engine], Awaitable[T]], *, unanimous: bool = False) -> T:
         """The first result. Raises NotFoundError only after every manager has had its chance.
 
-        If the object `existed`, all managers must deny it, because one of them may be in another Swarm by now.
+        With `unanimous`, all managers must deny the object, because one of them may be in another Swarm by now.
         """
         waiting, asked = list(self._engines), dict[asyncio.Future[T], Engine]()
         failures: dict[str, SkepError] = {}
@@ -65,7 +65,7 @@ class Managers:
                 task.cancel()
                 task.add_done_callback(lambda ended: ended.cancelled() or ended.exception())
         denials = {endpoint: error for endpoint, error in failures.items() if isinstance(error, NotFoundError)}
-        if not denials or (existed and denials != failures):
+        if not denials or (unanimous and denials != failures):
             raise _summary(failures)
         self._engines.sort(key=lambda one: one.endpoint not in denials)  # a working manager can create the object
         raise next(iter(denials.values()))
@@ -96,5 +96,5 @@ def _summary(failures: dict[str, SkepError]) -> UnavailableError:
 
 def _reason(endpoint: str, error: SkepError) -> str:
     if isinstance(error, NotFoundError):
-        return f"{endpoint} does not have it (if it was removed on purpose, restart skep)"
+        return f"{endpoint} does not have it (a new store is created only if all managers in the settings say so)"
     return next((f"{endpoint} {say}" for text, say in _ADVICE.items() if text in str(error)), str(error))

@@ -1,0 +1,44 @@
+"""An endpoint of a cluster in the settings turns out to manage another Swarm."""
+
+from skep.model.engine import StaticCluster
+from skep.model.overview import Attention
+from tests.fakes.swarm import SimSwarm
+from tests.sim.controller import Simulation, simulation, workload
+from tests.sim.loop import run
+
+
+def two_endpoints() -> tuple[Simulation, SimSwarm]:
+    """e1 manages the Swarm. e2 is a second manager that is down, and that `rebuild` brings back."""
+    sim = simulation(1)
+    sim.overview, host = True, sim.world.add_engine("e1", "web:1")
+    sim.static = (StaticCluster("prod", ("sim://e1", "sim://e2")),)
+    return sim, SimSwarm(sim.world.kernel, host, host.address)
+
+
+def rebuild(sim: Simulation, name: str) -> SimSwarm:
+    host = sim.world.add_engine(name, "web:1")
+    return SimSwarm(sim.world.kernel, host, host.address)
+
+
+def services(swarm: SimSwarm) -> int:
+    return len(swarm.services._services)
+
+
+def test_a_server_that_starts_while_only_a_stray_manager_responds_waits() -> None:
+    async def main() -> None:
+        sim, swarm = two_endpoints()
+        async with sim.running():
+            await sim.apply(workload(count=1))
+            await sim.converged(120)
+        stray, away = rebuild(sim, "e2"), sim.world.alone.pop("e1")
+        async with sim.running() as core:
+            await sim.apply(workload("api", 1))
+            await sim.clock.sleep(300)
+            [problem] = await core.problems()
+            assert (problem.attention, problem.reason) == (Attention.NEEDS_YOU, "OtherSwarm")
+            assert problem.command == f"skep cluster accept prod {stray.id}"
+            sim.world.alone["e1"] = away
+            await sim.converged(120)
+        assert (services(swarm), services(stray)) == (2, 0)
+
+    run(main)
