@@ -70,6 +70,7 @@ async def test_a_server_follows_leads_keeps_its_view_and_is_replaced(
         await holds(lambda: server.front().is_ready())
         assert (server.view().role, server.view().term, await server.peer_secret() is None) == ("leader", 3, False)
         assert await readiness(gateway) == 200
+        assert [event.message for event in await server.front().events(0, 30)] == ["a leads instead of b, in term 3"]
         led = weakref.ref(server.front())
         gc.freeze()  # as the daemon does with all that survives a full collection
 

@@ -143,6 +143,10 @@ class Daemon(ControlPlane):
         name = self._settings.server_name
         return LeaderView(name, "leader", name, "", self._require_records().term, str(self._settings.store))
 
+    async def announce(self, key: str, reason: str, message: str) -> None:
+        self._event_log.report(key, reason, message)
+        await self._event_log.flush()
+
     async def build_image(self, which: Literal["node", "example"]) -> str:
         if self._images is None:
             raise NotFoundError(str(self._host.error))

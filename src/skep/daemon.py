@@ -19,6 +19,7 @@ from starlette.types import ASGIApp
 
 from skep import __version__
 from skep.api.access import LoopbackServer
+from skep.api.revocations import RevocationGuard, Revocations
 from skep.api.routes import create_api
 from skep.api.server import ApiServer
 from skep.api.tls import Certificates, ServerFiles, TlsServer
@@ -138,8 +139,9 @@ async def _serve_alone(
             group.create_task(collect_while_busy(), name="garbage"),
             group.create_task(_stop_when_displaced(store, stop), name="state directory"),
         ]
-        web = _web_server(settings)
-        await _serve_api(settings, create_api(daemon, web), web, certificates, stop)
+        web, revocations = _web_server(settings), Revocations(store)
+        api = RevocationGuard(create_api(daemon, web, revocations=revocations), revocations)
+        await _serve_api(settings, api, web, certificates, stop)
         for task in (core, *beside):
             task.cancel()
     is_displaced = bool(store.displaced())
@@ -158,12 +160,13 @@ async def _serve_shared(
 
     server = await SharedServer.join(settings, stack)
     web = _web_server(settings)
-    gateway = Gateway(server, web)
+    gateway = Gateway(server, web, revocations=server.revocations)
     stack.push_async_callback(gateway.close)
+    api = RevocationGuard(gateway, server.revocations)
     log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
     async with asyncio.TaskGroup() as group:
-        group.create_task(PeerServer(settings.peer_listen, gateway, server).serve(stop), name="peers")
-        group.create_task(_serve_api(settings, gateway, web, certificates, stop), name="listeners")
+        group.create_task(PeerServer(settings.peer_listen, api, server).serve(stop), name="peers")
+        group.create_task(_serve_api(settings, api, web, certificates, stop), name="listeners")
         beside = [group.create_task(server.run(), name="election"), group.create_task(collect_while_busy())]
         await stop.wait()
         for task in beside:

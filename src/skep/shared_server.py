@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import AsyncExitStack, suppress
 from typing import Never
 
+from skep.api.revocations import Revocations
 from skep.api.server import shown_address
 from skep.assembly import Daemon, HostEngine, StoreAccess, assemble, check_host
 from skep.clock import BootClock
@@ -39,7 +40,8 @@ class SharedServer:
         self._election = Election(store, self._clock, me, settings.lease_s)
         self._connections = AsyncExitStack()
         self._front = self._assemble(self._connections, self._no_term(), _unknown_secrets())
-        self._has_led = False
+        self._has_led, self._last_leader = False, ""
+        self.revocations = Revocations(store)
 
     @classmethod
     async def join(cls, settings: Settings, stack: AsyncExitStack) -> "SharedServer":
@@ -115,7 +117,19 @@ class SharedServer:
         connections = AsyncExitStack()
         daemon = self._assemble(connections, term, keyed)
         await self._switch(daemon, connections, has_led=True)
-        await daemon.run(self._host.name)
+        announcing = asyncio.create_task(self._announce(daemon, term))
+        try:
+            await daemon.run(self._host.name)
+        finally:
+            announcing.cancel()
+
+    async def _announce(self, daemon: Daemon, term: Term) -> None:
+        """Events continue the stored numbering, so this one waits until the control plane has loaded them."""
+        name = self._host.name
+        before, self._last_leader = self._last_leader, name
+        await daemon.ready.wait()
+        after = " again" if before == name else f" instead of {before}" if before else ""
+        await daemon.announce(f"server/{name}", "LeaderChanged", f"{name} leads{after}, in term {term.number}")
 
     async def _follow(self) -> Never:
         """Rebuilds a follower's control plane whenever a leader comes or goes, so that it starts from current data."""
@@ -125,6 +139,8 @@ class SharedServer:
                 checked = agreed
                 if differing := await _other_clusters(self._settings, self._store):
                     log.warning("this server and the leader have different clusters", only_on_one=", ".join(differing))
+            if (holder := election.lease.holder) and holder != election.me:
+                self._last_leader = holder.name
             now = (election.lease.term, election.leader(), await self._stored(KEY_DOCUMENT))
             if now != shown and self._is_follower():
                 with suppress(SkepError):  # the store is not loaded yet

@@ -283,6 +283,9 @@ class FrontDouble:
 
         return await self.containers.server().open_several(names, options, cursor)
 
+    async def announce(self, key: str, reason: str, message: str) -> None:
+        self.log.append(Event(len(self.log) + 1, 1_795_329_000.0, key, reason, message))
+
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         self._ask()
         async with self.news:

@@ -297,6 +297,8 @@ async def test_take_responds_when_the_server_leads(a: Server, b: Server) -> None
     await seen(lambda: b.asked)
     b.follow(b)
     assert (await taking).json()["role"] == "leader"
+    await b.ask("POST", "/v1/leader/take")
+    assert [(event.key, event.reason) for event in b.plane.log] == [("server/b", "LeadTaken")]
     a.lose_store()
     assert (await a.ask("POST", "/v1/leader/take")).json()["error"] == "no member responds"
 

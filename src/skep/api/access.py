@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from functools import cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from starlette.types import ASGIApp, Receive, Scope, Send
 
@@ -166,6 +166,13 @@ class Role(StrEnum):
     ADMIN = "admin"
     VIEWER = "viewer"
     NONE = "none"
+
+
+class Credential(NamedTuple):
+    """The name in a client's certificate, or the epoch of its link to the web page. Other clients have neither."""
+
+    certificate: str = ""
+    link_epoch: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -165,6 +165,9 @@ class ControlPlaneApi(Protocol):
     async def events(self, since: int, wait_s: float, key: str = "") -> tuple[Event, ...]:
         """The events after number `since`, oldest first, optionally of one key. Waits up to `wait_s` for the first."""
 
+    async def announce(self, key: str, reason: str, message: str) -> None:
+        """Record an event about a server or its clients."""
+
     async def overview(self, since: str = "", wait_s: float = 0.0) -> Overview:
         """An OverviewChange after the version `since`, or a snapshot if that is unknown. Waits up to `wait_s` for a
         change."""

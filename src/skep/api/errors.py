@@ -169,6 +169,11 @@ def problem_response(status: int, problem: Problem, headers: Mapping[str, str] |
     return Response(problem_json(problem), status, headers, "application/json")
 
 
+def unauthorized(message: str) -> Response:
+    """The response for a missing or unusable key of the web page."""
+    return problem_response(401, Problem(message, "Unauthorized"), {"www-authenticate": "Bearer"})
+
+
 def problem_json(problem: Problem) -> bytes:
     """The response body for a problem."""
     return answer(Problem).model_validate(problem).model_dump_json(by_alias=True).encode() + b"\n"

@@ -5,6 +5,7 @@ request has not arrived, and may send it elsewhere.
 """
 
 import asyncio
+import json
 import os
 import socket
 import ssl
@@ -19,11 +20,11 @@ import aiohttp
 from starlette.types import Message, Receive, Scope, Send
 from yarl import URL
 
-from skep.api.access import LEADER_PATH, Role
+from skep.api.access import LEADER_PATH, Credential, Role
 from skep.model.dataclass import dataclass
 
-CLIENT, ROLE = "skep-client", "skep-role"
-"""The headers with the client's identity."""
+CLIENT, ROLE, CREDENTIAL = "skep-client", "skep-role", "skep-credential"
+"""The headers with the client's identity. The leader checks the credential too: this server may have lost the store."""
 
 ACCEPT_STALE = "skep-accept-stale"
 """Asks for a response even if the server does not lead."""
@@ -93,6 +94,7 @@ class Attempt:
         }
         self._headers[CLIENT] = quote(state["peer"])
         self._headers[ROLE] = (Role.ADMIN if state.get("may_change") is True else Role.VIEWER).value
+        self._headers[CREDENTIAL] = json.dumps(state.get("credential", Credential()))
         if accepts_stale:
             self._headers[ACCEPT_STALE] = "1"
         self._response: aiohttp.ClientResponse | None = None

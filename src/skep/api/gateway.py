@@ -21,6 +21,7 @@ from skep.api.leader_watch import LeaderWatch
 from skep.api.leadership import Leadership
 from skep.api.limits import BodyLimit
 from skep.api.peer_keys import PeerKeys
+from skep.api.revocations import Revocations
 from skep.api.routes import create_api
 from skep.api.server import ServerTimeouts
 from skep.api.web_server import WebServer
@@ -67,8 +68,15 @@ class Waits:
 class Gateway:
     """An ASGI application for all listeners. The peer listener sets `is_forwarded` and `accepts_stale` in the state."""
 
-    def __init__(self, leadership: Leadership, web: WebServer | None, waits: Waits | None = None) -> None:
+    def __init__(
+        self,
+        leadership: Leadership,
+        web: WebServer | None,
+        waits: Waits | None = None,
+        revocations: Revocations | None = None,
+    ) -> None:
         self._leadership, self._web, self._waits = leadership, web, waits or Waits()
+        self._revocations = revocations
         self._keys, self._watch = PeerKeys(leadership), LeaderWatch(leadership)
         self._built: tuple[ControlPlaneApi, ASGIApp] | None = None
         self._as_follower = Incidents(BodyLimit(self._read_and_route))
@@ -100,7 +108,7 @@ class Gateway:
         front = self._leadership.front()
         if self._built is None or self._built[0] is not front:
             _forget_routes()
-            self._built = front, create_api(front, self._web, self._leadership)
+            self._built = front, create_api(front, self._web, self._leadership, self._revocations)
         return self._built[1]
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send, limit_s: float | None = None) -> None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from fastapi import APIRouter, Request
 
-from skep.api.control_plane_api import ControlPlaneApi, until_stop
+from skep.api.control_plane_api import ControlPlaneApi, until_stop, who
 from skep.api.errors import COMMON_ERRORS
 from skep.api.leadership import Leadership
 from skep.api.schemas import answer
@@ -41,8 +41,11 @@ def leader_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIR
     @router.post("/take", response_model=answer(LeaderView), operation_id="take_lead")
     async def take(request: Request) -> LeaderView:
         """Make this server the leader. Returns when it leads."""
-        if leadership and not await until_stop(request, _take(leadership)):
-            raise UnavailableError("skep is stopping; try another server")
+        if leadership and not leadership.front().is_ready():
+            if not await until_stop(request, _take(leadership)):
+                raise UnavailableError("skep is stopping; try another server")
+            name = view().server
+            await leadership.front().announce(f"server/{name}", "LeadTaken", f"{who(request)} made {name} the leader")
         return view()
 
     return router

@@ -1,14 +1,15 @@
 """The peer listener, on which a server receives the requests that other servers forward."""
 
 import asyncio
+import json
 from urllib.parse import unquote
 
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from skep.api.access import Role, RoleGuard, TlsPeer
+from skep.api.access import Credential, Role, RoleGuard, TlsPeer
 from skep.api.errors import Problem, problem_response
-from skep.api.forwarding import ACCEPT_STALE, CLIENT, ROLE
+from skep.api.forwarding import ACCEPT_STALE, CLIENT, CREDENTIAL, ROLE
 from skep.api.leadership import Leadership
 from skep.api.peer_keys import PeerKeys
 from skep.api.server import ServerTimeouts, listen_tcp, serve_on, shown_address
@@ -51,4 +52,5 @@ class PeerServer:
             return
         scope["state"].update(peer=name, may_change=role == Role.ADMIN, tls_peer=TlsPeer(name, Role(role)))
         scope["state"].update(is_forwarded=True, accepts_stale=ACCEPT_STALE in headers)
+        scope["state"]["credential"] = Credential(*json.loads(headers.get(CREDENTIAL, "[]")))
         await self._app(scope, receive, send)

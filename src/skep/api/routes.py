@@ -17,6 +17,7 @@ from skep.api.file_parser import FileParser
 from skep.api.leadership import Leadership
 from skep.api.limits import BodyLimit
 from skep.api.listing import Listing, Texts, only, reference_body, reference_text
+from skep.api.revocations import Revocations
 from skep.api.schemas import answer, json_array
 from skep.api.web_server import WebServer
 from skep.model.dataclass import dataclass
@@ -179,7 +180,12 @@ class Image:
     image: str
 
 
-def create_api(front: ControlPlaneApi, web: WebServer | None = None, leadership: Leadership | None = None) -> FastAPI:
+def create_api(
+    front: ControlPlaneApi,
+    web: WebServer | None = None,
+    leadership: Leadership | None = None,
+    revocations: Revocations | None = None,
+) -> FastAPI:
     """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
     app = Application(
         title="skep",
@@ -192,7 +198,7 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None, leadership:
     )
     app.add_middleware(BodyLimit)
     install(app)
-    routers = _Routers(app, front, web, leadership)
+    routers = _Routers(app, front, web, leadership, revocations)
     app.include_lazily("", lambda: [health_router(front, leadership)])
     app.include_lazily("/submit", lambda: [_submit_router(front, routers.parser)])
     app.include_lazily("/status", lambda: [_reference_status_router(front, is_new_term=leadership is not None)])
@@ -201,6 +207,7 @@ def create_api(front: ControlPlaneApi, web: WebServer | None = None, leadership:
     app.include_lazily("/v1/status", lambda: [_status_router(front, routers.listing)])
     app.include_lazily("/v1/images", lambda: [_images_router(front)])
     app.include_lazily("/v1/leader", routers.leader)
+    app.include_lazily("/v1/revocations", routers.revocations)
     app.include_lazily("/v1/overview", routers.overview)
     app.include_lazily("/v1/events", routers.events)
     app.include_lazily("/v1/clusters", routers.clusters)
@@ -216,9 +223,15 @@ class _Routers:
     """Imports and builds the routers of each prefix."""
 
     def __init__(
-        self, app: FastAPI, front: ControlPlaneApi, web: WebServer | None, leadership: Leadership | None
+        self,
+        app: FastAPI,
+        front: ControlPlaneApi,
+        web: WebServer | None,
+        leadership: Leadership | None,
+        revocations: Revocations | None,
     ) -> None:
         self._app, self._front, self._web, self._leadership = app, front, web, leadership
+        self._revocations = revocations
         self.parser, self.listing = FileParser(), Listing()
 
     def others(self) -> list[APIRouter]:
@@ -228,7 +241,7 @@ class _Routers:
         front = self._front
         return [
             files_router(front, self.parser),
-            session_router(self._front, self._web, shared=self._leadership is not None),
+            session_router(self._front, self._web, self._leadership, self._revocations),
             _document_router(self._app),
         ]
 
@@ -241,6 +254,11 @@ class _Routers:
         from skep.api.leader_routes import leader_router
 
         return [leader_router(self._front, self._leadership)]
+
+    def revocations(self) -> list[APIRouter]:
+        from skep.api.revocation_routes import revocations_router
+
+        return [revocations_router(self._front, self._revocations)]
 
     def overview(self) -> list[APIRouter]:
         from skep.api.overview import overview_router

@@ -16,7 +16,7 @@ from weakref import WeakSet
 
 from starlette.types import ASGIApp
 
-from skep.api.access import Role, RoleGuard, foreign_page, opens_page, sibling_page, tls_peer
+from skep.api.access import Credential, Role, RoleGuard, foreign_page, opens_page, sibling_page, tls_peer
 from skep.api.errors import Problem
 from skep.api.limits import Client, connection_fault
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
@@ -36,6 +36,7 @@ PLAIN_ANSWER = (
 """The response to plain HTTP clients, which cannot read a TLS alert."""
 
 NO_CERTIFICATE = "no client certificate was sent"
+EXPIRED = "the client certificate has expired"
 PLAIN_HTTP = "the client uses plain HTTP"
 
 
@@ -99,7 +100,7 @@ _EXPIRED = 10
 _VERIFICATION = {
     **dict.fromkeys((2, 7, 18, 19, 20, 21), "the client certificate is not signed by the client CA"),
     9: "the client certificate is not valid yet",
-    _EXPIRED: "the client certificate has expired",
+    _EXPIRED: EXPIRED,
     26: "the certificate is not valid for client authentication",
 }
 """X509_V_ERR_ of OpenSSL."""
@@ -336,14 +337,17 @@ class TlsProtocol(LimitedProtocol):
     web_servers: tuple[str, ...] = ()
     is_limited = True
     holder: Client | None = None
+    expires_s: float
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
         self.over = asyncio.Event()
-        self.tls_peer = tls_peer(transport.get_extra_info("ssl_object").getpeercert())
+        certificate = transport.get_extra_info("ssl_object").getpeercert()
+        self.tls_peer, self.expires_s = tls_peer(certificate), ssl.cert_time_to_seconds(certificate["notAfter"])
         may_change = self.tls_peer.role is Role.ADMIN
         self.app_state = {**self.app_state, "stop": self.over, "peer": self.tls_peer.name, "may_change": may_change}
         self.app_state |= {"tls_peer": self.tls_peer, "log_refusal": self.tell, "web_servers": self.web_servers}
+        self.app_state["credential"] = Credential(self.tls_peer.name)
         if self.tls_peer.role is Role.NONE:
             self.tell(self.tls_peer.bounds())
         if self.is_limited and (fault := self.claim(self, Client.of(self.app_state))):
@@ -356,6 +360,9 @@ class TlsProtocol(LimitedProtocol):
         self.over.set()
 
     def on_headers_complete(self) -> None:
+        self.scope["state"]["abort"] = self.abort
+        if self.expires_s <= time.time():
+            self.scope["state"]["refused"] = (403, Problem(EXPIRED, "Forbidden"), {"connection": "close"})
         if not self.is_trusted():
             self._disconnect()
             return
@@ -444,11 +451,15 @@ class TlsAcceptor:
                 task.add_done_callback(partial(_release_slot, room, connection))
 
     async def _watch(self) -> None:
-        """Check the files periodically, because streaming and waiting clients trigger no check."""
+        """Check the files and the clients' certificates, because streaming and waiting clients trigger no check."""
         while True:
-            await asyncio.sleep(RELOAD_INTERVAL_S)
+            await asyncio.sleep(min([RELOAD_INTERVAL_S, *(one.expires_s - time.time() for one in self._connected())]))
             if self._connected():
                 self._certificates.look()
+            for protocol in self._connected():
+                if protocol.expires_s <= time.time():
+                    protocol.tell(EXPIRED)
+                    protocol.abort()
 
     def _connected(self) -> list[TlsProtocol]:
         return [one for one in self._open if one.transport is not None and not one.transport.is_closing()]

@@ -1,7 +1,7 @@
 """Issues and verifies the keys in links to the web page.
 
-A key is `ROLE.USER.SIGNATURE`, where USER is a user ID or `any`. One secret signs all keys, so replacing it revokes
-them all.
+A key is `ROLE.USER.EPOCH.SIGNATURE`, where USER is a user ID or `any`, and an epoch of 0 is left out. One secret signs
+all keys of a server, so replacing it revokes them all. Other servers revoke them by the epoch (`revocations.py`).
 """
 
 import hmac
@@ -28,6 +28,7 @@ class Grant(NamedTuple):
 
     role: Role
     uid: int | None
+    epoch: int = 0
 
 
 class _KeyFile(msgspec.Struct):
@@ -67,15 +68,16 @@ class WebKeys:
         """The key for a link to `port`."""
         if self.port != port:
             self.rotate(port)
-        return self._signed(f"{grant.role}.{_ANY_USER if grant.uid is None else grant.uid}")
+        claims = f"{grant.role}.{_ANY_USER if grant.uid is None else grant.uid}"
+        return self._signed(f"{claims}.{grant.epoch}" if grant.epoch else claims)
 
     def verify(self, key: str) -> Grant | None:
         """The permissions of a key, or None if it is invalid."""
         claims = key.rpartition(".")[0]
         if self._stored is None or not hmac.compare_digest(key.encode(), self._signed(claims).encode()):
             return None
-        role, user = claims.split(".")
-        return Grant(Role(role), None if user == _ANY_USER else int(user))
+        role, user, *epoch = claims.split(".")
+        return Grant(Role(role), None if user == _ANY_USER else int(user), *map(int, epoch))
 
     def _signed(self, claims: str) -> str:
         assert self._stored is not None

@@ -14,9 +14,10 @@ from starlette.datastructures import Headers
 from starlette.responses import Response
 from starlette.types import ASGIApp, Receive, Scope, Send
 
-from skep.api.access import WEBSOCKET, Role, foreign_page, is_for_viewers, opens_page
-from skep.api.errors import Problem, problem_response
+from skep.api.access import WEBSOCKET, Credential, Role, foreign_page, is_for_viewers, opens_page
+from skep.api.errors import Problem, problem_response, unauthorized
 from skep.api.limits import CONNECTIONS_MAX, Client, connection_fault
+from skep.api.revocations import REVOKED_LINK
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on, shown_address
 from skep.api.unix_sockets import user
 from skep.api.web_files import WebFiles, is_file_request
@@ -121,16 +122,22 @@ class WebServer:
         self._failure = "the server is still starting"
         self.port = 0
 
-    def link(self, role: Role, uid: int | None = None, *, rotate: bool = False) -> str:
-        """The page's URL with a key for the local user `uid`, or for all. `rotate` first revokes all earlier keys."""
+    def link(self, role: Role, uid: int | None = None, epoch: int = 0) -> str:
+        """The page's URL with a key for the local user `uid`, or for all."""
+        key = self._keys.issue(Grant(role, uid, epoch), self._open_port())
+        return f"http://{shown_address(self._host, self.port)}/#key={key}"
+
+    def rotate(self) -> None:
+        """Revoke this server's keys and close their connections. This needs no store."""
+        for connection in list(self._authenticated):
+            connection.abort()
+        self._keys.rotate(self._open_port())
+        log.info("revoked all links to the web page")
+
+    def _open_port(self) -> int:
         if not self.port:
             raise RefusedError(f"the web page is not available: {self._failure}")
-        if rotate:
-            for connection in list(self._authenticated):
-                connection.abort()
-            self._keys.rotate(self.port)
-            log.info("revoked all links to the web page")
-        return f"http://{shown_address(self._host, self.port)}/#key={self._keys.issue(Grant(role, uid), self.port)}"
+        return self.port
 
     async def serve(self, api: ASGIApp, stop: asyncio.Event) -> None:
         """Serve until `stop`. If no port can be opened, log the reason and return."""
@@ -177,15 +184,15 @@ class WebServer:
         key, uid = _key_of(scope), connection.uid
         grant = self._keys.verify(key)
         if grant is None:
-            fault = "the key is invalid or was revoked" if key else "a key is required"
-            return _unauthorized(f"{fault}: run `skep open` on the server for a link")
+            return unauthorized(REVOKED_LINK if key else "a key is required: run `skep open` on the server for a link")
         name = "an unknown user" if uid is None else user(uid)
         if self._can_identify_users and grant.uid is not None and uid not in (grant.uid, os.geteuid(), 0):
             command = f"skep open --user {'any' if uid is None else uid}"
-            return _unauthorized(f"this link is for {user(grant.uid)}, but you connect as {name}: run `{command}`")
+            return unauthorized(f"this link is for {user(grant.uid)}, but you connect as {name}: run `{command}`")
         if grant.role is not Role.ADMIN and not is_for_viewers(scope.get("method", WEBSOCKET), scope["path"]):
             return _forbidden("this link is read-only: run `skep open` without --viewer for full access")
         scope["state"].update(peer=f"{name} via the web page", may_change=grant.role is Role.ADMIN)
+        scope["state"].update(credential=Credential(link_epoch=grant.epoch), abort=connection.abort)
         return self._admit(connection, Client.of(scope["state"]))
 
     def _admit(self, connection: WebProtocol, client: Client) -> Response | None:
@@ -216,10 +223,6 @@ def _key_of(scope: Scope) -> str:
         return key.strip()
     offered: list[str] = scope.get("subprotocols", [])
     return next((one.removeprefix(KEY_SUBPROTOCOL) for one in offered if one.startswith(KEY_SUBPROTOCOL)), "")
-
-
-def _unauthorized(message: str) -> Response:
-    return problem_response(401, Problem(message, "Unauthorized"), {"www-authenticate": "Bearer"})
 
 
 def _forbidden(message: str) -> Response:

@@ -1,15 +1,17 @@
-"""The `certs` commands. They work on a folder and need no server."""
+"""The `certs` commands. They work on a folder. Only revocations need a server."""
 
 # pathlib is slow to import.
-# ruff: noqa: PTH100, PTH111, PTH118
+# ruff: noqa: PTH100, PTH111, PTH112, PTH118
 
 from __future__ import annotations
 
 import os
+import sys
 import time
 
-from skep.cli.client import state_dir
-from skep.cli.output import Failure, ServerErrors, Table, emit, flush, show
+from skep.blocking_http import quoted
+from skep.cli.client import Client, state_dir
+from skep.cli.output import Failure, Refusal, ServerErrors, Table, emit, flush, moment, plain, show
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -19,6 +21,8 @@ if TYPE_CHECKING:
     View = Mapping[str, Any]
 
 DAY_S = 86400
+
+REVOCATIONS = "/v1/revocations"
 
 
 def ca(folder: str | None, days: int, force: bool, form: str) -> None:
@@ -132,6 +136,46 @@ def export(name: str, file: str | None, folder: str | None, force: bool, form: s
         _open_folder(folder).export(name, Path(path), password, time.time(), force=force)
     view = {"name": name, "path": path, "password": password}
     emit(view, form, lambda: [f"exported {name} to {path}", f"password: {password}"])
+
+
+def revoke(client: Client, name: str, undo: bool, folder: str | None, form: str) -> None:
+    """End the access of a client on all servers.
+
+    The servers refuse every certificate with this name, also renewed ones, and close its streams and terminals within
+    seconds. Give a replacement another name. Docker Engines that trust the same CA still accept the certificates.
+
+    \b
+    Examples:
+      skep certs revoke ann
+      skep certs revoke ann --undo
+    """
+    if undo:
+        ended = client.delete(f"{REVOCATIONS}?name={quoted(name)}")
+        emit(ended, form, lambda: [f"the certificates of {plain(name)} are accepted again"])
+        return
+    place = _open_folder(folder)
+    try:
+        made = client.post(REVOCATIONS, {"name": name})
+    except Refusal as error:
+        if error.status == 404:
+            raise Failure("nothing was revoked, because the server is too old: upgrade all servers") from error
+        raise
+    emit(made, form, lambda: [f"revoked all certificates of {plain(name)}"])
+    flush()
+    if not os.path.isdir(os.path.join(place.path, name)):
+        sys.stderr.write(f"{place.path} has no certificate of this name. Check the spelling: it must match exactly.\n")
+
+
+def revoked(client: Client, form: str) -> None:
+    """List the names whose certificates are revoked.
+
+    \b
+    Examples:
+      skep certs revoked
+    """
+    found = client.get(REVOCATIONS)
+    rows = tuple((plain(one["name"]), moment(one["whenSeconds"]), plain(one["who"])) for one in found)
+    emit(found, form, lambda: show(Table(("NAME", "REVOKED", "BY"), rows), "No certificates are revoked."))
 
 
 def ls(folder: str | None, within_days: int | None, form: str) -> None:

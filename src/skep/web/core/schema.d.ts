@@ -422,6 +422,16 @@ export interface RevisionView {
   restorable: boolean;
 }
 
+export interface Revocation {
+  name: string;
+  who: string;
+  whenSeconds: number;
+}
+
+export interface RevokeBody {
+  name: string;
+}
+
 export interface RollbackBody {
   to?: number | null;
   why?: string;

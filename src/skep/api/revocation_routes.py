@@ -1,0 +1,58 @@
+"""The routes that revoke the certificates of a name."""
+
+from typing import Annotated
+
+from fastapi import APIRouter, Query, Request
+from pydantic import Field
+
+from skep.api.access import NAME_MAX, Credential
+from skep.api.bodies import StrictRoute
+from skep.api.control_plane_api import ControlPlaneApi, who
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.revocations import Revocation, Revocations
+from skep.api.schemas import Body, answer, answers
+from skep.model.errors import RefusedError
+
+
+class RevokeBody(Body):
+    """name: the name in the certificates, as events and the history show it."""
+
+    name: Annotated[str, Field(min_length=1, max_length=NAME_MAX)]
+
+
+def revocations_router(front: ControlPlaneApi, revocations: Revocations | None) -> APIRouter:
+    """GET, POST and DELETE /v1/revocations. `revocations` is None if the listeners check none."""
+    router = APIRouter(tags=["access"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409, 415))
+
+    def stored() -> Revocations:
+        if revocations is None:
+            raise RefusedError("this server does not check for revoked certificates")
+        return revocations
+
+    @router.get("", response_model=answers(Revocation), operation_id="list_revocations")
+    async def revoked() -> list[Revocation]:
+        """List the revoked names."""
+        return await stored().certificates()
+
+    @router.post("", response_model=answer(Revocation), operation_id="revoke")
+    async def revoke(body: RevokeBody, request: Request) -> Revocation:
+        """Refuse all certificates of a name on every server, and close their connections."""
+        if getattr(request.state, "credential", None) == Credential(body.name):
+            raise RefusedError(
+                f"you connect as {body.name}, and would lose your own access: "
+                "use another admin's certificate, or the server's socket"
+            )
+        if earlier := await stored().of_certificate(body.name):
+            return earlier
+        revocation = await stored().revoke(body.name, who(request))
+        await front.announce(f"certificate/{body.name}", "Revoked", f"revoked by {who(request)}")
+        return revocation
+
+    @router.delete("", response_model=answer(Revocation), operation_id="undo_revocation")
+    async def undo(name: Annotated[str, Query(max_length=NAME_MAX)], request: Request) -> Revocation:
+        """Accept the certificates of a name again."""
+        revocation = await stored().undo(name)
+        await front.announce(f"certificate/{name}", "Reinstated", f"accepted again by {who(request)}")
+        return revocation
+
+    return router

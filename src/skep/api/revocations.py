@@ -1,0 +1,114 @@
+"""Revoked certificates and links to the web page. They are kept in the store, so they count on every server."""
+
+import asyncio
+import time
+from urllib.parse import quote
+
+import msgspec
+from starlette.responses import Response
+from starlette.types import ASGIApp, Receive, Scope, Send
+
+from skep.api.access import Credential
+from skep.api.errors import Problem, problem_response, unauthorized
+from skep.model.dataclass import dataclass
+from skep.model.errors import NotFoundError, UnavailableError
+from skep.ports import Store
+
+CERTIFICATES_PATH, LINKS_PATH = "revoked/certificate/", "revoked/links"
+
+CHECK_S = 1.0
+"""The interval between checks of a running request. A check reads only this server's copy of the store."""
+
+REVOKED_LINK = "the key is invalid or was revoked: run `skep open` on the server for a link"
+
+
+@dataclass(frozen=True, slots=True)
+class Revocation:
+    """All certificates of this name are refused, whenever they were issued. `who` revoked them, at this Unix time."""
+
+    name: str
+    who: str
+    when_s: float
+
+
+class Revocations:
+    """Writes need no term, so a follower can revoke links. All methods raise UnavailableError without a store."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+
+    async def certificates(self) -> list[Revocation]:
+        return [msgspec.json.decode(one.value, type=Revocation) for one in await self._store.list(CERTIFICATES_PATH)]
+
+    async def of_certificate(self, name: str) -> Revocation | None:
+        stored = await self._store.get(_path(name))
+        return msgspec.json.decode(stored.value, type=Revocation) if stored else None
+
+    async def revoke(self, name: str, who: str) -> Revocation:
+        revocation = Revocation(name, who, time.time())
+        await self._store.put(_path(name), msgspec.json.encode(revocation))
+        return revocation
+
+    async def undo(self, name: str) -> Revocation:
+        """Returns the revocation that has ended. Raises NotFoundError if there is none."""
+        if (revocation := await self.of_certificate(name)) is None:
+            raise NotFoundError(f"the certificates of {name} are not revoked: see `skep certs revoked`")
+        await self._store.delete(_path(name))
+        return revocation
+
+    async def link_epoch(self) -> int:
+        """The epoch of new links. Those of earlier epochs are revoked."""
+        stored = await self._store.get(LINKS_PATH)
+        return int(stored.value) if stored else 0
+
+    async def revoke_links(self) -> None:
+        """The epoch follows the clock, so that it also passes the epochs that a restored store has forgotten."""
+        await self._store.put(LINKS_PATH, b"%d" % max(await self.link_epoch() + 1, time.time()))
+
+
+def _path(name: str) -> str:
+    return CERTIFICATES_PATH + quote(name, safe="")
+
+
+class RevocationGuard:
+    """Rejects requests with a revoked credential, and cuts off those that are running.
+
+    A listener that authenticates its clients puts `credential` and the connection's `abort` into the scope's state.
+    """
+
+    def __init__(self, app: ASGIApp, revocations: Revocations) -> None:
+        self._app, self._revocations = app, revocations
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        if scope["state"].get("credential", Credential()) == Credential():
+            await self._app(scope, receive, send)
+        elif rejection := await self._rejection(scope):
+            await rejection(scope, receive, send)
+        else:
+            watching = asyncio.create_task(self._watch(scope))
+            try:
+                await self._app(scope, receive, send)
+            finally:
+                watching.cancel()
+
+    async def _watch(self, scope: Scope) -> None:
+        await asyncio.sleep(CHECK_S)
+        while not await self._rejection(scope):  # noqa: ASYNC110 - a store has no notifications
+            await asyncio.sleep(CHECK_S)
+        scope["state"]["abort"]()
+
+    async def _rejection(self, scope: Scope) -> Response | None:
+        """A server that has never read its store has no data to show, and must still explain that to a reader."""
+        state = scope["state"]
+        name, epoch = state["credential"]
+        try:
+            if epoch is not None and epoch < await self._revocations.link_epoch():
+                return unauthorized(REVOKED_LINK)
+            if name and await self._revocations.of_certificate(name):
+                state["log_refusal"](reason := f"the certificates of {name} are revoked")
+                problem = Problem(f"{reason}: ask for a certificate with another name", "Forbidden")
+                return problem_response(403, problem, {"connection": "close"})
+        except UnavailableError as error:
+            if scope.get("method") not in ("GET", "HEAD"):
+                return problem_response(503, Problem(f"nothing was changed: {error}; see `skep leader`", "NoLeader"))
+        return None
