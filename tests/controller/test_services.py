@@ -343,7 +343,8 @@ def test_a_node_whose_task_waits_to_be_made_anew_shall_have_one_still() -> None:
         ("its label is another", [NODE], "node.labels.zone!=a", 0, 1),
         ("it has no such label", [NODE], "engine.labels.gpu==yes", 0, 1),
         ("it is no manager", [NODE], "node.role==manager", 0, 1),
-        ("nothing is known of that", [NODE], "node.ip==10.0.0.0/8", 0, 1),
+        ("its address is in the network", [NODE], "node.ip==10.0.0.0/8", 1, 1),
+        ("its address is not", [NODE], "node.ip==192.168.0.0/16", 0, 1),
     ],
 )
 def test_a_global_service_waits_for_its_first_tasks_where_nodes_fit_and_a_job_also_where_none_does(

@@ -5,7 +5,7 @@ import re
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from skep.model.engine import Service, Task
+from skep.model.engine import Service, Task, Volume
 from skep.model.errors import ConflictError, NotFoundError, RecreateRequiredError, SpecRefusedError
 from skep.model.images import unaliased
 from skep.model.json import JsonObject
@@ -119,6 +119,13 @@ class Orchestrator:
                     self._stop(service, task)
                 elif task.state == "preparing":
                     self._start(service, task, node)
+
+    def node_relabelled(self, node: "SimNode") -> None:
+        """SwarmKit's constraint enforcer ends the tasks whose service the node no longer suits."""
+        for service in self._services.values():
+            for task in [t for t in service.tasks if t.node_id == node.id and t.wanted and not t.misplaced]:
+                if not _may_run(service, node):
+                    self._fail(service, task, "rejected", "assigned node no longer meets constraints")
 
     def node_removed(self, node_id: str) -> None:
         for service in self._services.values():
@@ -341,6 +348,9 @@ class Orchestrator:
         now_s, wall_s = self._kernel.now_s(), self._kernel.clock.wall_s()
         task.state, task.message, task.started_s, task.since_s = "running", "started", now_s, wall_s
         task.container_id = self._kernel.identity(64)
+        for mount in json.loads(task.made_of)["ContainerSpec"].get("Mounts") or []:
+            if mount.get("Type") == "volume" and (name := mount.get("Source")):
+                node.host.volumes.setdefault(name, Volume(name, {}, wall_s))
         told = _EXIT.search(task.template)
         if told:
             self._kernel.later(self._kernel.timings.task_fail_s, self._exit, service, task, int(told[1]))

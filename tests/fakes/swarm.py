@@ -255,7 +255,9 @@ class SimSwarm:
             node.role = "manager"
             self.kernel.later(self.kernel.spread(self.kernel.timings.join_s), self._enter_raft, node)
         node.availability = availability or node.availability
-        node.labels = dict(labels) if labels is not None else node.labels
+        if labels is not None and labels != node.labels:
+            node.labels = dict(labels)
+            self.services.node_relabelled(node)
         node.version += 1
         self.kernel.changed(f"node {node.host.name} updated: {availability or ''} {role or ''}", by_us=True)
         self.services.reconcile()

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from skep.model.engine import Compute, Service, Task
 from skep.model.json import JsonObject
+from skep.model.volumes import PIN_LABEL
 
 if TYPE_CHECKING:
     from tests.fakes.swarm import SimNode
@@ -176,7 +177,8 @@ def template_of(spec: JsonObject) -> str:
     """Without what keeps tasks off single nodes: those that are elsewhere are not made anew for that."""
     template: dict[str, Any] = dict(spec["TaskTemplate"])  # type: ignore[arg-type]
     placement = template.pop("Placement", None) or {}
-    if constraints := [one for one in placement.get("Constraints") or [] if not one.startswith("node.id!=")]:
+    single = ("node.id!=", f"node.labels.{PIN_LABEL}")
+    if constraints := [one for one in placement.get("Constraints") or [] if not one.startswith(single)]:
         template["Placement"] = {**placement, "Constraints": constraints}
     return json.dumps(template, sort_keys=True)
 

@@ -26,8 +26,9 @@ SECRET = b"correct-horse-battery"
 class Project:
     """Tests edit `file` and `contents`, and then deploy. `change` is the result of the last deploy."""
 
-    def __init__(self, seed: int) -> None:
+    def __init__(self, seed: int, *, overview: bool = False) -> None:
         self.sim, self.name, self.change = simulation(seed), "shop", ""
+        self.sim.overview = overview
         self.life = self.sim.begin()
         self.sim.core = self.life.core
         self.web: dict[str, Any] = {"image": "web:1", "configs": ["site"], "deploy": {"replicas": 3}}

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 PROBLEM_STATES = (
     ("RollRefused", True, "Refused"),
+    ("WaitingForVolume", True, "Waiting"),
     ("Progressing", False, "Failed"),
     ("NameConflict", True, "Conflict"),
     ("ReplicaFailure", True, "Failing"),

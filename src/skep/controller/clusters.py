@@ -33,7 +33,17 @@ from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import ClusterManager, ClusterState, Record, Role
 from skep.ports import Clock, Engine, Engines, Joins, LendsHosts, Plugins, Store, can
 from skep.specs.canonical import to_json
-from skep.store.documents import SWARMS_PATH, TEXTS_MAX, SpecDocument, cluster_path, decode, encode, first_spec, spec_of
+from skep.store.documents import (
+    SWARMS_PATH,
+    TEXTS_MAX,
+    SpecDocument,
+    cluster_path,
+    decode,
+    encode,
+    first_spec,
+    pin_path,
+    spec_of,
+)
 
 # --- Clusters and their managers
 
@@ -368,7 +378,9 @@ class ClusterRegistry:
         await self._update(name, lambda state: replace(state, tokens_given=()))
 
     async def forget(self, name: str) -> None:
-        """Delete the cluster's document after its last manager is destroyed."""
+        """Delete the cluster's pins and document after its last manager is destroyed."""
+        for pin in await self._store.list(pin_path(name)):
+            await self._store.delete(pin.key, term=self._term)
         await self._forget_swarm(name)
         await self._store.delete(cluster_path(name), term=self._term)
         self._standing.discard(name)

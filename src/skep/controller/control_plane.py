@@ -56,6 +56,7 @@ from skep.controller.stack_services import ClientLogins, RecentImages, StackServ
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view, with_error
+from skep.controller.volume_pins import Pins
 from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.dataclass import dataclass
@@ -143,6 +144,7 @@ class Dependencies:
     node_endpoints: the setting `node_endpoint`, by cluster.
     fence: checked before each action.
     logins: without them, only instance plugins that know endpoints can form a Swarm.
+    shared_volumes: the clusters whose volumes lie on a shared file system, and need no pins.
     """
 
     store: Store
@@ -159,6 +161,7 @@ class Dependencies:
     node_endpoints: Mapping[str, str] = field(default_factory=dict)
     fence: Fence = no_fence
     logins: MachineLogins | None = None
+    shared_volumes: frozenset[str] = frozenset()
 
 
 def _reach_of(world: Dependencies) -> MachineReach | None:
@@ -223,6 +226,10 @@ class ControlPlane:
             self._seen_fresh,
             self._reach,
         )
+        engine_of, machine_of = self.node_engines.if_known, self.node_engines.machine_of
+        self.pins = Pins(
+            world.store, self._catalog, world.clusters, self._event_log, engine_of, machine_of, world.shared_volumes
+        )
         sources = Sources(world.clusters, world.static, self.node_engines.of_node, world.clock, options.resync_s)
         self._monitor = Monitor(
             sources, self._view_cache.changes, self._event_log, self._object_state, self._seen, world.wakeups.wake
@@ -266,7 +273,7 @@ class ControlPlane:
         await self._check_cluster_names()
         term = await self._world.store.acquire(holder)
         await self._world.clusters.begin(term)
-        self._hosts.parts.roster.term = term
+        self._hosts.parts.roster.term = self.pins.term = term
         await self._homes.begin()
         await self._event_log.load()
         self._exec.end_interrupted()
@@ -435,6 +442,7 @@ class ControlPlane:
             self._logs.keep_canary,
             self._group_images,
             MemoryKills(self.node_engines.of_node),
+            self.pins,
         )
         containers = ContainerBackend(
             world.static,

@@ -254,6 +254,19 @@ class NodeEngines:
             f"the server with --node-endpoint '{cluster}=ssh://root@{{address}}'"
         )
 
+    async def if_known(self, cluster: str, node: Node) -> Engine | None:
+        """Like `of_node`, but returns None if the node has no endpoint."""
+        try:
+            return await self.of_node(cluster, node)
+        except NoNodeEndpointError:
+            return None
+
+    async def machine_of(self, cluster: str, node_id: str) -> str:
+        """Return the ID of the machine or host that was last seen with this node, or ""."""
+        groups = (self._seen(document.key) for document in await self._catalog.list(Kind.GROUP))
+        members = (member for seen in groups if seen and seen.cluster == cluster for member in seen.observed.members)
+        return next((member.id for member in members if member.node and member.node.id == node_id), "")
+
     async def _host_endpoint(self, cluster: str, node: Node) -> str:
         """Return the endpoint of the node if a group of hosts has it, or ""."""
         return next((host.endpoint for host in (await self._hosts.of(cluster)).values() if host.node_id == node.id), "")

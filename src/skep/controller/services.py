@@ -4,6 +4,7 @@ import contextlib
 import random
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, TypeVar
 
 from skep.controller import rounds, service_canary, service_pages, service_status, service_undo
@@ -24,6 +25,7 @@ from skep.controller.revisions import (
 )
 from skep.controller.service_status import TaskCounts, kind_of
 from skep.controller.service_undo import SERVED_LABEL
+from skep.controller.volume_pins import Pins, VolumeUser
 from skep.model.dataclass import dataclass
 from skep.model.engine import Service, Task, hosts_for
 from skep.model.errors import (
@@ -43,6 +45,7 @@ from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, no
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.spec_time import spec_ms_of
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record
+from skep.model.volumes import is_single, kept_volumes, local_volumes, pins_of, volumes_on, with_pins
 from skep.planner import service_adoption, service_spec
 from skep.planner.docker_limits import newer_fields, swarm_refusal, version_refusal
 from skep.planner.members import lasting_s
@@ -61,6 +64,7 @@ from skep.planner.service_spec import (
     UID_LABEL,
     Names,
 )
+from skep.planner.volume_pins import ServicePins
 from skep.ports import Actuator, Advance, Clock, Engine, Secrets
 from skep.store.documents import SpecDocument, readable, spec_of
 
@@ -241,6 +245,10 @@ MOVES_POLL_S = 2.0
 """Poll interval while a service waits for machines, secrets, configs or networks."""
 
 
+VOLUME_POLL_S = 10.0
+"""Poll interval while the node of a volume is open. Each attempt asks all nodes."""
+
+
 @dataclass(frozen=True, slots=True)
 class Prepared:
     """A workload that is ready to be observed. `missing` names absent secrets, configs and networks."""
@@ -275,12 +283,13 @@ class ServiceBackend:
         keep_log: service_canary.KeepLog | None = None,
         group_images: GroupImages | None = None,
         memory_kills: MemoryKills | None = None,
+        pins: Pins | None = None,
     ) -> None:
         """`owner_probes` detects services that another running skep manages."""
         self._surroundings, self._mark_of_login, self._owner_probes = surroundings, mark_of_login, owner_probes
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
-        self._prepare_stack_service = prepare_stack_service
+        self._prepare_stack_service, self._pins = prepare_stack_service, pins
         self._timers, self._results = Timers(), LastResults()
         self._keep_log, self._group_images, self._memory_kills = keep_log, group_images, memory_kills
 
@@ -340,7 +349,36 @@ class ServiceBackend:
         desired = apply_pause(replace(desired, withheld=waits and workload.awaits_image), asked, document, waits=waits)
         poll_s = MOVES_POLL_S if moves or missing or loading else None
         refusal = refusal or nowhere
-        return Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
+        resolved = Resolved(desired, record, actuator, cluster, poll_s, refusal, discard_canary=actuator.discard_canary)
+        return await self._with_pins(document, resolved, actuator)
+
+    async def _with_pins(self, document: SpecDocument, resolved: Resolved, actuator: "ServiceActuator") -> Resolved:
+        """Find the nodes of the workload's volumes. This comes last: no node is chosen while machines come and go."""
+        workload, desired, record = actuator.workload, resolved.desired, resolved.record
+        if self._pins is None or document.removed or not workload.spec.mounts:
+            return resolved
+        if workload.engine is None:
+            actuator.pins = ServicePins.unknown(kept_volumes(workload.spec), desired.hold)
+            return resolved
+        service = {} if desired.hold else workload.rendered.get(FORMAT, {})
+        earlier = [spec_of(one.spec) for one in readable(document.history) if one.generation in record.complete]
+        user = VolumeUser(
+            workload.spec,
+            workload.cluster,
+            workload.engine,
+            _with_platforms({}, service, workload.platforms) if service and workload.platforms else service,
+            fingerprint="" if workload.spec.restart.once else desired.fingerprint,
+            is_asked_anew=workload.is_asked_anew,
+            was_deployed={volume for one in earlier if isinstance(one, WorkloadSpec) for volume in kept_volumes(one)},
+        )
+        plan = await self._pins.plan(user)
+        actuator.pins = pins = plan.pins
+        return replace(
+            resolved,
+            desired=replace(desired, hold=desired.hold or pins.hold, volume_trouble=pins.trouble),
+            poll_s=resolved.poll_s or (VOLUME_POLL_S if pins.hold else None),
+            before_acting=partial(self._pins.carry_out, user, plan),
+        )
 
     async def _prepare(self, asked: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
         """Implements Prepare for a workload that belongs to no stack."""
@@ -483,6 +521,7 @@ class ServiceActuator:
         self._expects_canary = False
         self.tasks: tuple[Task, ...] = ()
         self.template = ""
+        self.pins = ServicePins()
 
     async def observe(self, desired: Desired) -> Observed:
         observed = await self._observe_on_any_manager(desired)
@@ -566,13 +605,17 @@ class ServiceActuator:
         return Observed((replace(member, drift=(FAILED,), rolled_back=False) if needs_undo else member,))
 
     async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
-        """The service without the effects of drains in progress, and its tasks."""
-        spec = returned(found.spec, await drained_nodes(engine, found))
+        """The service without its pins and the effects of drains in progress, and its tasks."""
+        spec = self.pins.hidden(returned(found.spec, await drained_nodes(engine, found)))
         tasks = await self._explained(
             engine, service_status.current_run(found, await service_pages.tasks_of(engine, found))
         )
         state = service_status.update_state(self._workload.spec, found, tasks)
         return replace(found, spec=spec, update_state=state), tasks
+
+    def _own(self, found: Service) -> Service:
+        """The service without the constraints of pins and drains."""
+        return replace(found, spec=self.pins.hidden(without_drains(found).spec))
 
     async def _explained(self, engine: Engine, tasks: Sequence[Task]) -> Sequence[Task]:
         workload = self._workload
@@ -596,7 +639,7 @@ class ServiceActuator:
         last = self._workload.last_complete
         return last is not None and (
             service_spec.modes_differ(found.spec, last.rendered[FORMAT])
-            or any(path.startswith("TaskTemplate") for path in last.changed(without_drains(found), ""))
+            or any(path.startswith("TaskTemplate") for path in last.changed(self._own(found), ""))
         )
 
     def _unmonitored(self, found: Service, tasks: Sequence[Task]) -> Sequence[Task]:
@@ -613,7 +656,7 @@ class ServiceActuator:
         """The spec to restore. Swarm's own copy comes first: it matches the old replicas exactly, so none restarts."""
         known, last = await engine.earlier_specs(found.id), self._workload.last_complete
         if last is not None and self._is_incomplete(found):
-            own = without_drains(found)
+            own = self._own(found)
             spec = _merged_with_live(own.spec, last.spec_for(own, ""), is_forced=False)
             if service_spec.modes_differ(found.spec, spec) or found.labels.get(SERVED_LABEL) not in known:
                 return spec
@@ -694,7 +737,7 @@ class ServiceActuator:
         if service_spec.writes_to_data(workload.spec):
             await until_stopped(engine, workload.spec.name, self._clock)
         try:
-            await engine.create_service(spec, login)
+            await engine.create_service(self.pins.on_new(spec), login)
         except ConflictError as error:
             if await self._find(engine, workload) is None:
                 named = await service_named(engine, workload.spec.name)
@@ -734,7 +777,7 @@ class ServiceActuator:
         workload = self._workload
         if not workload.rendered or not any(t.runs for t in tasks):
             return False
-        changed = workload.changed(without_drains(found), desired.fingerprint)
+        changed = workload.changed(self._own(found), desired.fingerprint)
         recreates = service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
         return service_spec.needs_canary(workload.spec, changed, recreates=recreates)
 
@@ -753,7 +796,7 @@ class ServiceActuator:
         tasks = await engine.tasks({"service": [found.id]})
         if not self._needs_canary(desired, found, tasks):
             return True
-        spec = workload.spec_for(without_drains(found), desired.fingerprint)
+        spec = workload.spec_for(self._own(found), desired.fingerprint)
         recreates = service_spec.modes_differ(found.spec, spec)
         if not (error := await self._canary_error(desired, spec, recreates)):
             return True
@@ -761,14 +804,14 @@ class ServiceActuator:
         failed = _merged_with_live(found.spec, spec, is_forced=False, served=self._served(found, tasks))
         await self._remove_canary(engine)
         undone = service_undo.undo_spec(failed, before or found.spec, error, stops_first=False)
-        await engine.update_service(found.id, found.version, undone)
+        await engine.update_service(found.id, found.version, await self._pinned_again(found, undone))
         return False
 
     async def _canary_error(self, desired: Desired, spec: JsonObject, recreates: bool) -> str:
         workload, engine = self._ready()
         if not self._has_canary(desired):
             await self._remove_canary(engine)
-            await engine.create_service(service_canary.spec_of(spec))
+            await engine.create_service(self.pins.on_new(service_canary.spec_of(spec)))
         tasks = await engine.tasks({"service": [self._canary.id]}) if self._canary else ()
         for task in await self._explained(engine, tasks):
             if (error := service_canary.verdict(workload.spec, task, recreates=recreates)) is not None:
@@ -830,7 +873,7 @@ class ServiceActuator:
             )
             spec = service_undo.undo_spec(found.spec, before, why, stops_first=stops_first, one_by_one=is_stalled)
             with contextlib.suppress(ConflictError):
-                await self._send(found, spec, advance)
+                await self._send(found, await self._pinned_again(found, spec), advance)
         await service_undo.until_restored(engine, found, self._clock)
 
     async def _apply(self, fingerprint: str, advance: Advance, is_retry: bool = False) -> None:
@@ -851,14 +894,37 @@ class ServiceActuator:
     async def _apply_to(self, found: Service, fingerprint: str, advance: Advance, is_retry: bool) -> None:
         workload, engine = self._ready()
         await self._remove_canary(engine)
-        drained, own = await drained_nodes(engine, found), without_drains(found)
+        drained, own = await drained_nodes(engine, found), self._own(found)
         spec, changed = workload.spec_for(own, fingerprint), workload.changed(own, fingerprint)
         is_same = not any(path.startswith("TaskTemplate") for path in changed)
         tasks = await engine.tasks({"service": [found.id]})
         is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
         merged = _merged_with_live(own.spec, spec, is_forced, self._served(found, tasks))
         await advance(Phase.BEGUN)
+        replaces = is_forced or service_spec.replaces_tasks(changed)
+        merged = await self._pinned(found, merged, replaces=replaces)
         await self._send(found, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance)
+
+    async def _pinned(self, found: Service, spec: JsonObject, *, replaces: bool) -> JsonObject:
+        """The spec of an update with its pins. `replaces`: the update creates new tasks anyway.
+
+        Swarm's rollback restores the previous spec, so a new pin must be in that one too. It is sent ahead, and
+        ConflictError makes the caller read the service again.
+        """
+        workload, engine = self._ready()
+        spec = self.pins.on_update(spec, found.spec, replaces=replaces)
+        ahead = with_pins(found.spec, pins_of(spec))
+        if ahead != found.spec and replaces and not workload.spec.restart.once:
+            await engine.update_service(found.id, found.version, ahead, "")
+            raise ConflictError(f"service {found.name} has been pinned")
+        return spec
+
+    async def _pinned_again(self, found: Service, earlier: JsonObject) -> JsonObject:
+        """An earlier spec with today's pins, and those of the volumes that the failed release has dropped."""
+        _, engine = self._ready()
+        dropped = set(local_volumes(earlier)).difference(local_volumes(found.spec)) if is_single(earlier) else set()
+        labelled = [volume for node in (await engine.nodes() if dropped else ()) for volume in volumes_on(node)]
+        return with_pins(earlier, [*pins_of(found.spec), *dropped.intersection(labelled)])
 
     async def _send(self, found: Service, spec: JsonObject, advance: Advance) -> None:
         """Update the service, or recreate it if its Mode changes."""

@@ -26,7 +26,6 @@ from skep.controller.services import (
     is_renewed,
     look_up_names,
     service_named,
-    without_drains,
 )
 from skep.controller.stacks.history import stack_of
 from skep.model.dataclass import dataclass
@@ -35,7 +34,7 @@ from skep.model.errors import NotReadyError, RecreateRequiredError
 from skep.model.images import is_of_tag, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
-from skep.model.service_drain import halts_on_failure, is_updating, leaving
+from skep.model.service_drain import halts_on_failure, is_updating, leaving, nodes_left
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Desired, Entry, Health, Member, Observed, Phase, Record
@@ -425,7 +424,7 @@ class StackServiceActuator(ServiceActuator):
 
     async def _apply_to(self, found: Service, fingerprint: str, advance: Advance, is_retry: bool) -> None:
         workload, engine = self._ready()
-        live = without_drains(found)
+        live = self._own(found)
         changed = self._differences(live, fingerprint)
         if self._is_deployed_elsewhere(live, changed) or (is_job(live.spec) and not changed and not is_retry):
             return
@@ -435,14 +434,15 @@ class StackServiceActuator(ServiceActuator):
         force = (is_retry or is_stuck) and not replaces
         trouble = service_status.counted(workload.spec, found, tasks, (), self._clock.wall_s()).trouble
         # Together with a new placement, a new login would replace the tasks.
-        is_in_place = not any(one.is_placement for one in changed) and found.spec == live.spec
+        is_in_place = not any(one.is_placement for one in changed) and not nodes_left(found.spec)
         is_urgent = trouble.kind is NoteKind.IMAGE_PULL_FAILED
         renews = replaces or force or is_urgent or (is_in_place and self._renews(found, tasks, is_urgent=False))
         logins = {label: found.labels[label] for label in (LOGIN_LABEL, CLIENT_LOGIN_LABEL) if label in found.labels}
         desired = self._labelled(fingerprint, logins | self._logins() if renews else logins)
         spec = stack_service.update_spec(live.spec, desired, changed, force=force)
-        spec = leaving(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
         await advance(Phase.BEGUN)
+        spec = await self._pinned(found, spec, replaces=replaces or force)
+        spec = leaving(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
         try:
             await engine.update_service(found.id, found.version, spec, self._newest_login(found) if renews else "")
         except RecreateRequiredError:

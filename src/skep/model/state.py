@@ -200,6 +200,17 @@ class Limits:
     restart_delay_s: float = 0.0
 
 
+@dataclass(frozen=True, slots=True)
+class VolumeTrouble:
+    """A condition of a service that is due to one of its volumes, with the texts of its problem."""
+
+    type: "ConditionType"
+    reason: str
+    cause: str
+    advice: str
+    command: str = "skep volume ls"
+
+
 FEW_ENGINES = 16
 """Up to this size, every reconcile visits all engines of a cluster. In a larger one, it visits only those it needs."""
 
@@ -248,6 +259,7 @@ class Desired:
     stack: the stack that a Swarm service belongs to, if any.
     hosts: the members are people's own hosts, which are never replaced (planner/hosts.py).
     frees: the hosts of this deleted group stay in their Swarm.
+    volume_trouble: why a service waits for a volume, or is not pinned to it.
     spec_ms: the spec's time, which new members carry.
     """
 
@@ -286,6 +298,7 @@ class Desired:
     stack: str = ""
     hosts: bool = False
     frees: bool = False
+    volume_trouble: VolumeTrouble | None = None
     spec_ms: int = 0
 
 
@@ -440,6 +453,10 @@ class ConditionType(StrEnum):
     """Unmanaged containers run under the object's name (W21)."""
     COMPLETE = "Complete"
     """Replaces Available for jobs: all replicas have exited successfully."""
+    WAITING_FOR_VOLUME = "WaitingForVolume"
+    """The node that has a service's data is unavailable or unknown."""
+    UNPINNED = "Unpinned"
+    """Swarm may start a service without its data, or has done so."""
     DRIFTED = "Drifted"
     """Another tool has removed services of a stack, until the next deploy, or has promoted a worker's host."""
 

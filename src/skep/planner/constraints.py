@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterable
+from ipaddress import ip_address, ip_network
 
 from skep.model.engine import Node, architecture
 from skep.model.spec import WorkloadSpec
@@ -49,6 +50,8 @@ def holds(constraint: str, node: Node) -> bool:
         ARCHITECTURE_KEY: node.architecture,
     }
     lower = key.lower()
+    if lower == "node.ip":
+        return _has_address(constraint, node)
     if lower.startswith(_NODE_LABEL):
         return is_met(constraint, node.labels.get(key[len(_NODE_LABEL) :]))
     if lower.startswith(ENGINE_LABEL):
@@ -56,10 +59,18 @@ def holds(constraint: str, node: Node) -> bool:
     return bool(facts.get(lower)) and is_met(constraint, facts[lower])
 
 
+def _has_address(constraint: str, node: Node) -> bool:
+    """SwarmKit takes an address or a network."""
+    _, operator, wanted = constraint_parts(constraint)
+    try:
+        return (ip_address(node.addr) in ip_network(wanted, strict=False)) == (operator == "==")
+    except ValueError:
+        return False
+
+
 def explain_unmet(constraints: Iterable[str], nodes: Iterable[Node]) -> str:
-    """Name the constraints that exclude all available nodes, if any do. Only the Swarm can evaluate `node.ip`."""
-    checked = [one for one in constraints if constraint_parts(one)[0].lower() != "node.ip"]
-    available = list(filter(is_open, nodes))
+    """Name the constraints that exclude all available nodes, if any do."""
+    checked, available = list(constraints), list(filter(is_open, nodes))
     if not checked or any(all(holds(one, node) for one in checked) for node in available):
         return ""
     unmet = [one for one in checked if not any(holds(one, node) for node in available)]

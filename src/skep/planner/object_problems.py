@@ -14,7 +14,7 @@ from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ProblemView
 from skep.model.plan import Note
 from skep.model.spec import Kind
-from skep.model.state import Condition, ConditionType
+from skep.model.state import Condition, ConditionType, VolumeTrouble
 from skep.model.views import KeyView
 from skep.planner.container_spec import OUT_OF_MEMORY
 from skep.planner.members import LASTING_MAX_S
@@ -91,6 +91,7 @@ class ObjectFacts:
     can_roll_back: bool = False
     scaling: bool = False
     release: Release | None = None
+    volume_trouble: VolumeTrouble | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,6 +127,9 @@ RULES = {
     "Pending": Rule(WAITING_S, "generation {generation} is not reconciled yet", next="skep reconciles it"),
     "DeployedElsewhere": Rule(
         AT_ONCE, "another tool has deployed it", "Deploy the stack with skep again, or free the stack.", next=""
+    ),
+    "WaitingForVolume": Rule(
+        AT_ONCE, "waits for a volume", command="skep volume ls", next="it starts when it can have its data"
     ),
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
     "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation} stopped", _FIX_RELEASE, _UNDO, ""),
@@ -221,6 +225,8 @@ SIDE_RULES = {
         "To remove the stack, run `skep stack rm {name}`. To keep it and clear this notice, deploy it again.",
         next="",
     ),
+    "DataLeftBehind": Rule(AT_ONCE, "has started without its data", command="skep volume ls", next=""),
+    "NotPinned": Rule(NEVER, "is not pinned to its data", command="skep volume ls", next=""),
     "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
     "ImageMissing": Rule(
         AT_ONCE, "an image cannot be copied to its machines", "Provide the image, or correct Images.", next=""
@@ -240,7 +246,9 @@ SIDE_RULES = {
 }
 """Problems that even a ready object can have. Their IDs end with the reason."""
 
-_OF_ANY_GENERATION = frozenset({"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone"})
+_OF_ANY_GENERATION = frozenset(
+    {"SpecUnreadable", "LookFailed", "Held", "Orphaned", "LeftAlone", "DataLeftBehind", "NotPinned"}
+)
 """Reasons that do not judge a generation. The others are void from a change of the spec until its reconcile."""
 
 
@@ -311,9 +319,10 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
-    if "Orphaned" in stated:
-        orphaned = _problem(facts, "Orphaned", SIDE_RULES["Orphaned"], stated["Orphaned"])
-        yield replace(orphaned, attention=Attention.ON_PURPOSE)
+    for reason in stated.keys() & {"Orphaned", "NotPinned"}:
+        yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
+    if "DataLeftBehind" in stated:
+        yield _problem(facts, "DataLeftBehind", SIDE_RULES["DataLeftBehind"], stated["DataLeftBehind"])
     for reason in ("RollFailed", "RemovedElsewhere", "LeftAlone", "ImageMissing", "PromotedByHand", "LoginFailed"):
         if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
@@ -325,7 +334,7 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
     then = facts.deadline if rule.next is None else NO_STEP
     step, then = (step, then) if step.text else (then, NO_STEP)
     needs_user = rule.patience_s == AT_ONCE or (reason == "Held" and facts.blocked)
-    return ProblemView(
+    problem = ProblemView(
         id=view.key,
         attention=Attention.NEEDS_YOU if needs_user else Attention.UNDER_WAY,
         kind=view.kind,
@@ -345,6 +354,9 @@ def _problem(facts: ObjectFacts, reason: str, rule: Rule, condition: Condition |
         services=(view.name,) if view.kind == Kind.WORKLOAD else _failed_services(view),
         nodes=tuple(sorted({one.node for one in facts.shortfalls if one.node})),
     )
+    if (volume := facts.volume_trouble) and volume.reason == reason:
+        return replace(problem, cause=volume.cause, advice=volume.advice, command=volume.command, error="")
+    return problem
 
 
 def _failed_services(view: KeyView) -> tuple[str, ...]:

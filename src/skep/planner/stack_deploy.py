@@ -20,6 +20,7 @@ REMOVED_ELSEWHERE = "RemovedElsewhere"
 
 TOLERATED_S = {
     ConditionType.NAME_CONFLICT: 0.0,
+    ConditionType.WAITING_FOR_VOLUME: 30.0,
     ConditionType.IMAGE_PULL_FAILED: 30.0,
     ConditionType.REPLICA_FAILURE: 60.0,
     ConditionType.UNPLACEABLE: 120.0,

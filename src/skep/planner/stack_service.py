@@ -17,6 +17,7 @@ from skep.model.service_drain import nodes_left, returned
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL, StackOrigin
 from skep.model.views import FieldView
+from skep.model.volumes import without_pins
 from skep.planner.constraints import holds
 from skep.planner.service_spec import NANOSECONDS, RATIO_DIGITS, Names, image_of, is_empty
 
@@ -124,7 +125,7 @@ def _with_names(service: JsonObject, network_names: Mapping[str, str]) -> JsonOb
 
 def body_of(live: JsonObject, networks: Mapping[str, str]) -> JsonObject:
     """A live spec in the form of a stack's service: with names, and without a digest. `networks` are IDs by name."""
-    body = _with_names(live, {id: name for name, id in networks.items()})
+    body = _with_names(without_pins(live), {id: name for name, id in networks.items()})
     return _with_value(body, (*_CONTAINER, "Image"), unaliased(image_of(live)).partition("@")[0])
 
 
@@ -315,7 +316,7 @@ def service_change(
 
     `nodes` are the nodes that run the service's tasks. Without them, any new constraint counts as a restart.
     """
-    body, current = origin_of(spec).body, returned(live.spec, nodes_left(live.spec))
+    body, current = origin_of(spec).body, without_pins(returned(live.spec, nodes_left(live.spec)))
     desired = desired_spec(spec, image or running_image(current, body) or PinnedImage(image_of(body)))
     changed = differences(current, desired, networks, api_version)
     old, new = ({*map(str, list_at(one, *_PLACEMENT, "Constraints"))} for one in (current, desired))

@@ -20,6 +20,7 @@ from skep.model.leadership import Home, Host
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
+from skep.model.volumes import Pin
 from skep.ports import Store
 from skep.specs.canonical import from_json, to_json
 
@@ -188,6 +189,11 @@ SWARMS_PATH = "swarm/"
 """Followed by the name of a cluster in the settings. The document is the ID of its Swarm, as plain text."""
 
 
+def pin_path(cluster: str, volume: str = "") -> str:
+    """The path of a volume's pin, or the prefix of all pins of a cluster."""
+    return f"pin/{cluster}/{volume}"
+
+
 def host_path(cluster: str | None = None, address: str = "") -> str:
     """The store path of a `HostRecord`. With fewer arguments, the prefix of a cluster's records, or of all."""
     return "host/" if cluster is None else f"host/{cluster}/{address}"
@@ -260,6 +266,7 @@ def encode(
     | ServerSettings
     | Home
     | HostRecord
+    | Pin
     | Closed,
 ) -> bytes:
     """The bytes that `decode` reads."""

@@ -126,6 +126,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
         scaling=is_scaling(state),
         release=undoable_release(state) if is_crashing else None,
+        volume_trouble=seen.desired.volume_trouble if seen else None,
     )
 
 

@@ -1,0 +1,328 @@
+"""Stores where volumes live, and keeps the nodes' labels in step with that (model/volumes.py)."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from dataclasses import field, replace
+
+from skep.controller import service_pages
+from skep.controller.clusters import ClusterRegistry
+from skep.controller.repository import EventLog, SpecCatalog
+from skep.controller.stacks.workloads import wanted_workloads
+from skep.model.dataclass import dataclass
+from skep.model.engine import Node, Volume
+from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
+from skep.model.json import JsonObject
+from skep.model.spec import Key, Kind, WorkloadSpec
+from skep.model.state import VolumeTrouble
+from skep.model.volumes import Pin, VolumeSite, VolumeState, is_local, kept_volumes, pins_of, volumes_on, with_volumes
+from skep.planner.service_spec import FINGERPRINT_LABEL
+from skep.planner.volume_pins import (
+    Newcomer,
+    ServicePins,
+    Sightings,
+    first_node,
+    linked,
+    pinned_by,
+    service_pins,
+)
+from skep.planner.volume_sites import SwarmData, pin_to, site_of, sites, successor
+from skep.ports import Engine, Store
+from skep.store.documents import decode, encode, pin_path, spec_of
+
+LOOK_S = 15.0
+"""Time for a node's engine to list its volumes. It includes a login."""
+
+TRIES = 5
+"""Attempts at a change of labels that fails with a version conflict."""
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeUser:
+    """A workload on a reachable Swarm.
+
+    service: the spec of its service, or empty while that may not be sent.
+    fingerprint: that of the spec. Empty for a job, whose service may never show it.
+    is_asked_anew: a user has just deployed it. Only that sets a label, so an upgrade of skep changes nothing.
+    was_deployed: the volumes that its earlier deploys have mounted.
+    """
+
+    spec: WorkloadSpec
+    cluster: str
+    manager: Engine
+    service: JsonObject = field(repr=False)
+    fingerprint: str
+    is_asked_anew: bool
+    was_deployed: Collection[str]
+
+
+@dataclass(frozen=True, slots=True)
+class PinPlan:
+    """A service's pins. They hold once the `changes` are made: each volume's next record, or None to release it."""
+
+    pins: ServicePins
+    changes: Mapping[str, Pin | None] = field(default_factory=dict)
+
+
+class Pins:
+    """The pins of all Swarms. `shared` are the clusters whose volumes lie on a shared file system.
+
+    `engine_of` returns a node's own engine if skep knows a way to it, and `machine_of` its member of a group, or "".
+    """
+
+    def __init__(
+        self,
+        store: Store,
+        catalog: SpecCatalog,
+        clusters: ClusterRegistry,
+        event_log: EventLog,
+        engine_of: Callable[[str, Node], Awaitable[Engine | None]],
+        machine_of: Callable[[str, str], Awaitable[str]],
+        shared: Collection[str],
+    ) -> None:
+        self._store, self._catalog, self._clusters, self._event_log = store, catalog, clusters, event_log
+        self._engine_of, self._machine_of, self.shared = engine_of, machine_of, shared
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self.term: int | None = None
+
+    # --- Reading
+
+    async def stored(self, cluster: str) -> dict[str, Pin]:
+        """The cluster's records, by volume. This calls no engine."""
+        pins = (decode(Pin, one.value) for one in await self._store.list(pin_path(cluster)))
+        return {pin.volume: pin for pin in pins}
+
+    async def read(self, cluster: str, manager: Engine) -> SwarmData:
+        """The whole Swarm, for `planner/volume_sites.py`."""
+        services, tasks = await manager.services(), await manager.tasks({})
+        return SwarmData(await manager.nodes(), services, tasks, await self.stored(cluster))
+
+    async def sites(self, cluster: str, data: SwarmData) -> tuple[VolumeSite, ...]:
+        """Where the volumes of a whole Swarm live."""
+        specs = await self.declared(cluster)
+        named = {mount.source for one in specs for mount in one.mounts if is_local(mount)}
+        found = sites(data, disposable=named.difference(*map(kept_volumes, specs)))
+        return tuple(one for one in found if cluster not in self.shared or one.volume in data.pins)
+
+    async def declared(self, cluster: str) -> list[WorkloadSpec]:
+        """The cluster's workloads with mounts, including services that their stack has yet to deploy."""
+        documents = [one for one in await self._catalog.list() if not (one.removed or one.fault)]
+        specs = {one.key.name: spec_of(one.spec) for one in documents if one.key.kind is Kind.WORKLOAD}
+        for stack in (one for one in documents if one.key.kind is Kind.STACK):
+            place = getattr(spec_of(stack.spec), "cluster", "") or cluster
+            specs |= {one.name: one for one in wanted_workloads(stack.spec, place).values()}
+        workloads = (one for one in specs.values() if isinstance(one, WorkloadSpec))
+        return [one for one in workloads if one.mounts and one.cluster in ("", cluster)]
+
+    async def look_for(self, cluster: str, volume: str, nodes: Sequence[Node]) -> Sightings:
+        """Ask the nodes' own engines, since a manager sees only its own volumes."""
+        asked = [node for node in nodes if node.state != "down"]
+        answers = await asyncio.gather(*(self._volumes_of(cluster, node) for node in asked))
+        listed = {node.id: one for node, one in zip(asked, answers, strict=True) if isinstance(one, dict)}
+        return Sightings(
+            has=frozenset(id for id, volumes in listed.items() if volume in volumes),
+            lacks=frozenset(id for id, volumes in listed.items() if volume not in volumes),
+            errors={node.id: one for node, one in zip(asked, answers, strict=True) if one and isinstance(one, str)},
+            remote=any(_is_remote(volumes[volume]) for volumes in listed.values() if volume in volumes),
+        )
+
+    async def _volumes_of(self, cluster: str, node: Node) -> dict[str, Volume] | str:
+        """The node's volumes by name, or else the error. That is empty if skep knows no way to the node."""
+        try:
+            async with asyncio.timeout(LOOK_S):
+                engine = await self._engine_of(cluster, node)
+                return {one.name: one for one in await engine.volumes({})} if engine else ""
+        except (SkepError, TimeoutError) as error:
+            return str(error) or f"no response within {LOOK_S:g} s"
+
+    # --- Writing
+
+    def lock(self, cluster: str) -> asyncio.Lock:
+        """Hold this from `read` to the last `change`."""
+        return self._locks[cluster]
+
+    async def change(self, cluster: str, manager: Engine, volume: str, pin: Pin | None) -> None:
+        """Give the pin's node the volume's label, and no other node. None releases the volume.
+
+        Removing a label stops the volume's services on that node. The record is written last: after a crash in between,
+        skep follows the new label, or restores the old one.
+        """
+        node_id = pin.node_id if pin and pin.labelled else ""
+        for node in sorted(await manager.nodes(), key=lambda one: one.id == node_id):
+            if (volume in volumes_on(node)) != (node.id == node_id):
+                await _relabel(manager, node, volume, is_pinned=node.id == node_id)
+        await self._record(cluster, volume, pin)
+        self._clusters.announce(cluster)
+
+    async def _record(self, cluster: str, volume: str, pin: Pin | None) -> None:
+        if pin is None:
+            await self._store.delete(pin_path(cluster, volume), term=self.term)
+        else:
+            await self._store.put(
+                pin_path(cluster, volume), encode(await self._with_machine(cluster, pin)), term=self.term
+            )
+
+    async def _with_machine(self, cluster: str, pin: Pin) -> Pin:
+        return replace(pin, machine=await self._machine_of(cluster, pin.node_id) or pin.machine)
+
+    # --- A workload's reconcile
+
+    async def plan(self, user: VolumeUser) -> PinPlan:
+        """Find the workload's pins. Changes nothing. If the Swarm does not respond, the plan holds the workload."""
+        if not any(map(is_local, user.spec.mounts)):
+            return PinPlan(ServicePins())
+        try:
+            own = await self._read_own(user)
+            if not await self._has_work(user, own):
+                return self._outcome(user, own, {})
+            return await self._decide(user, await self.read(user.cluster, user.manager))
+        except (UnavailableError, NotFoundError) as error:
+            return PinPlan(ServicePins.unknown(self._kept(user), str(error)))
+
+    async def carry_out(self, user: VolumeUser, plan: PinPlan) -> None:
+        """Make the plan's changes. They are decided again under the lock, because services share volumes and nodes."""
+        if not plan.changes:
+            return
+        async with self.lock(user.cluster):
+            data = await self.read(user.cluster, user.manager)
+            again = await self._decide(user, data)
+            for volume, pin in again.changes.items():
+                await self._change_own(user, data, volume, pin)
+        if again.pins.due != plan.pins.due or again.pins.hold != plan.pins.hold:
+            raise NotReadyError("the pins of its volumes have just changed")
+
+    async def _change_own(self, user: VolumeUser, data: SwarmData, volume: str, pin: Pin | None) -> None:
+        node = data.node(pin.node_id) if pin else None
+        sets_label = pin is not None and pin.labelled and node is not None and volume not in volumes_on(node)
+        if not sets_label and pin is not None:
+            await self._record(user.cluster, volume, pin)
+            return
+        await self.change(user.cluster, user.manager, volume, pin)
+        told = f"is pinned to node {pin.node_name}" if pin else "needs no pin"
+        self._event_log.say(
+            Key(Kind.WORKLOAD, user.spec.name), "Pinned" if pin else "Unpinned", f"volume {volume} {told}"
+        )
+
+    def _kept(self, user: VolumeUser) -> tuple[str, ...]:
+        return () if user.cluster in self.shared else kept_volumes(user.spec)
+
+    async def _read_own(self, user: VolumeUser) -> SwarmData:
+        """Only the workload's own service. In a round, this shares the calls of its observation."""
+        manager, name = user.manager, user.spec.name
+        live = (await service_pages.services_of(manager, name)).get(name)
+        tasks = await service_pages.tasks_of(manager, live) if live else ()
+        nodes = await (service_pages.nodes_of(manager, live) if live else manager.nodes())
+        stored = [await self._store.get(pin_path(user.cluster, m.source)) for m in user.spec.mounts if is_local(m)]
+        pins = (decode(Pin, one.value) for one in stored if one)
+        return SwarmData(nodes, [live] if live else [], tasks, {pin.volume: pin for pin in pins})
+
+    async def _has_work(self, user: VolumeUser, own: SwarmData) -> bool:
+        """Whether a record or label may have to change."""
+        kept = self._kept(user)
+        if own.pins.keys() - set(kept):
+            return True
+        for site in (site_of(own, volume) for volume in kept):
+            pin = site.pin and await self._with_machine(user.cluster, site.pin)
+            is_labelled = site.node is not None and site.volume in volumes_on(site.node)
+            wants_label = (pin is not None and pin.labelled and site.node is not None) or _is_deploy(user, own)
+            if pin != own.pins.get(site.volume) or (wants_label and not is_labelled) or successor(own, site):
+                return True
+        return False
+
+    async def _decide(self, user: VolumeUser, data: SwarmData) -> PinPlan:
+        specs = [user.spec, *(one for one in await self.declared(user.cluster) if one.name != user.spec.name)]
+        changes: dict[str, Pin | None] = dict.fromkeys(self._needless(user, data, specs))
+        for volume in sorted(self._kept(user), key=lambda one: site_of(data, one).pin is None):
+            pin = await self._next_pin(user, _after(data, changes), volume, specs)
+            if isinstance(pin, VolumeTrouble):
+                return PinPlan(ServicePins(self._kept(user), trouble=pin, hold=pin.cause), changes)
+            pin = pin and await self._with_machine(user.cluster, pin)
+            node = data.node(pin.node_id) if pin and pin.labelled else None
+            if pin != data.pins.get(volume) or (node and volume not in volumes_on(node)):
+                changes[volume] = pin
+        return self._outcome(user, data, changes)
+
+    def _needless(self, user: VolumeUser, data: SwarmData, specs: Sequence[WorkloadSpec]) -> list[str]:
+        """The workload's volumes that have become disposable. Their labels stay until no service depends on them."""
+        needed = {volume for service in data.services for volume in pins_of(service.spec)}
+        needed.update(*map(kept_volumes, () if user.cluster in self.shared else specs))
+        return sorted({mount.source for mount in user.spec.mounts}.intersection(data.pins) - needed)
+
+    async def _next_pin(
+        self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
+    ) -> Pin | VolumeTrouble | None:
+        is_deploy = _is_deploy(user, data) and any(volume in pinned_by(one) for one in specs)
+        stored = data.pins.get(volume)
+        if is_deploy and stored and stored.exempt == "split":
+            data = _after(data, {volume: None})  # its writers may have come together since
+        site = site_of(data, volume)
+        pin = site.pin
+        if pin is None:
+            is_new = is_deploy and site.state is not VolumeState.LOST
+            return await self._first_pin(user, data, volume, specs) if is_new else None
+        if (node := successor(data, site)) and (await self.look_for(user.cluster, volume, [node])).has:
+            is_back = pin.strayed_to == node.hostname
+            pin = replace(pin_to(volume, node, labelled=pin.labelled), strayed_to="" if is_back else pin.strayed_to)
+        elif site.node and not stored and not pin.labelled:
+            is_remote = (await self.look_for(user.cluster, volume, [site.node])).remote
+            pin = replace(pin, exempt="remote") if is_remote else pin
+        return replace(pin, labelled=True) if is_deploy and not (pin.exempt or pin.strayed_to) else pin
+
+    async def _first_pin(
+        self, user: VolumeUser, data: SwarmData, volume: str, specs: Sequence[WorkloadSpec]
+    ) -> Pin | VolumeTrouble:
+        seen = await self.look_for(user.cluster, volume, data.nodes)
+        if seen.remote:
+            node = next(node for node in data.nodes if node.id in seen.has)
+            return replace(pin_to(volume, node, labelled=False), exempt="remote")
+        volumes, sharers = linked(volume, specs)
+        pins = [site_of(data, other).pin for other in volumes - {volume}]
+        beside = {pin.node_id for pin in pins if pin and not pin.exempt}
+        was_deployed = volume in user.was_deployed or any(map(data.tasks_of, data.users(volume)))
+        found = first_node(Newcomer(volume, user.service, sharers, beside, was_deployed), data, seen)
+        return pin_to(volume, found, labelled=True) if isinstance(found, Node) else found
+
+    def _outcome(self, user: VolumeUser, data: SwarmData, changes: Mapping[str, Pin | None]) -> PinPlan:
+        if user.cluster in self.shared:
+            return PinPlan(ServicePins(), changes)
+        data = _after(data, changes)
+        live = next((one for one in data.services if one.name == user.spec.name), None)
+        found = [site_of(data, volume) for volume in kept_volumes(user.spec)]
+        return PinPlan(
+            service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes)), changes
+        )
+
+
+def _is_remote(volume: Volume) -> bool:
+    """A stack file does not say this of an external volume."""
+    return volume.driver != "local" or bool(volume.options)
+
+
+def _is_deploy(user: VolumeUser, data: SwarmData) -> bool:
+    """Whether the workload's spec is about to reach its service."""
+    live = next((one for one in data.services if one.name == user.spec.name), None)
+    is_outdated = live is None or user.fingerprint not in ("", live.labels.get(FINGERPRINT_LABEL))
+    return bool(user.service) and (is_outdated or user.is_asked_anew)
+
+
+def _after(data: SwarmData, changes: Mapping[str, Pin | None]) -> SwarmData:
+    """The Swarm as it is once these changes are made."""
+    labelled = [pin for pin in changes.values() if pin and pin.labelled]
+    nodes = [
+        with_volumes(node, {*volumes_on(node)} - changes.keys() | {p.volume for p in labelled if p.node_id == node.id})
+        for node in data.nodes
+    ]
+    return replace(data, nodes=nodes, pins={name: pin for name, pin in {**data.pins, **changes}.items() if pin})
+
+
+async def _relabel(manager: Engine, node: Node, volume: str, *, is_pinned: bool) -> None:
+    for _ in range(TRIES):
+        others = set(volumes_on(node)) - {volume}
+        try:
+            labels = with_volumes(node, others | {volume} if is_pinned else others).labels
+            await manager.update_node(node.id, node.version, labels=labels)
+        except ConflictError:
+            node = next((one for one in await manager.nodes() if one.id == node.id), node)
+            continue
+        return
+    raise UnavailableError(f"node {node.hostname or node.id} changed {TRIES} times while it was being labelled")

@@ -1,0 +1,169 @@
+"""Pins, which keep a Swarm's services on the node that has their local volumes.
+
+A pin is a node label for the volume, and a constraint on that label in each service that mounts it. So it outlives
+skep's state, and no revision names a node. Like a drain's, the constraint is no part of a workload's spec.
+"""
+
+import re
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+from enum import StrEnum
+from typing import Literal
+
+from skep.model.dataclass import dataclass
+from skep.model.engine import Node
+from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.spec import Mount, WorkloadSpec
+
+PIN_LABEL = "skep.volume."
+"""Followed by the volume's name, this is the node label of a pin."""
+
+PINNED = "pinned"
+"""The value of that label."""
+
+_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
+"""Docker's rule for local volumes. It excludes templates, whose volumes differ from task to task."""
+
+_CONSTRAINTS = ("TaskTemplate", "Placement", "Constraints")
+
+
+@dataclass(frozen=True, slots=True)
+class Pin:
+    """The stored place of a volume. The fields after `node_id` find its machine again if that gets a new node.
+
+    joined_s: when the node joined.
+    machine: its member of a group, if known.
+    labelled: the node has the label. Otherwise skep has only seen the volume in use there.
+    strayed_to: another node on which a service has since written a volume of this name.
+    exempt: why it gets no label: the node mounts it from elsewhere, or its writers run on several nodes.
+    """
+
+    volume: str
+    node_id: str
+    hostname: str
+    address: str = ""
+    joined_s: float = 0.0
+    machine: str = ""
+    labelled: bool = False
+    strayed_to: str = ""
+    exempt: Literal["", "remote", "split"] = ""
+
+    @property
+    def node_name(self) -> str:
+        return self.hostname or self.node_id
+
+
+class VolumeState(StrEnum):
+    """What is known of a volume's place."""
+
+    PINNED = "pinned"
+    NOT_PINNED = "not-pinned"
+    """Its node is known, but Swarm may start a service elsewhere."""
+    UNAVAILABLE = "unavailable"
+    """Its node is down or drained."""
+    LOST = "lost"
+    """Its node is no longer in the Swarm."""
+    LEFT_BEHIND = "left-behind"
+    """A service has run on another node, without the data."""
+    SPLIT = "split"
+    """Several nodes each have their own copy."""
+    REMOTE = "remote"
+    """The data is not on the node's disk."""
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeSite:
+    """Where a volume lives. `node` is None if that is unknown, or if it has left the Swarm.
+
+    services: those that mount it. `unpinned` are those of them that should have its constraint, and lack it.
+    """
+
+    volume: str
+    state: VolumeState
+    pin: Pin | None = None
+    node: Node | None = None
+    services: tuple[str, ...] = ()
+    unpinned: tuple[str, ...] = ()
+
+
+def is_local(mount: Mount) -> bool:
+    """Whether it is a named volume on the disk of the task's node."""
+    is_named = mount.type == "volume" and bool(_NAME.fullmatch(mount.source))
+    return is_named and mount.driver in ("", "local") and not mount.options
+
+
+def kept_volumes(spec: WorkloadSpec, *, written: bool = False) -> tuple[str, ...]:
+    """The workload's local volumes that are not disposable. With `written`, only those that it may write."""
+    kept = (one for one in spec.mounts if is_local(one) and not one.disposable and not (written and one.read_only))
+    return tuple(dict.fromkeys(one.source for one in kept))
+
+
+def local_volumes(service: JsonObject, *, written: bool = False) -> tuple[str, ...]:
+    """Like `kept_volumes`, for a service's spec. That does not say which ones are disposable."""
+    mounts = map(_mount, map(object_at, list_at(service, "TaskTemplate", "ContainerSpec", "Mounts")))
+    return tuple(dict.fromkeys(one.source for one in mounts if is_local(one) and not (written and one.read_only)))
+
+
+def _mount(sent: JsonObject) -> Mount:
+    driver = object_at(sent, "VolumeOptions", "DriverConfig")
+    return Mount(
+        type="volume" if str(sent.get("Type")).lower() == "volume" else "bind",
+        target="",
+        source=str(sent.get("Source") or ""),
+        read_only=bool(sent.get("ReadOnly")),
+        driver=str(driver.get("Name") or ""),
+        options=tuple((name, str(value)) for name, value in object_at(driver, "Options").items()),
+    )
+
+
+def is_single(service: JsonObject) -> bool:
+    """Whether a service's spec has at most one replica."""
+    mode = object_at(service, "Mode")
+    if any(mode.get(name) is not None for name in ("Global", "GlobalJob")):
+        return False
+    counts = (value_at(mode, "Replicated", "Replicas"), value_at(mode, "ReplicatedJob", "MaxConcurrent"))
+    return all(count <= 1 for count in counts if isinstance(count, int))
+
+
+def constraint_of(volume: str) -> str:
+    """The constraint that keeps a service with this volume."""
+    return f"node.labels.{PIN_LABEL}{volume}=={PINNED}"
+
+
+def volumes_on(node: Node) -> tuple[str, ...]:
+    """The volumes that are pinned to the node."""
+    labels = (name for name, value in node.labels.items() if name.startswith(PIN_LABEL) and value == PINNED)
+    return tuple(sorted(name.removeprefix(PIN_LABEL) for name in labels))
+
+
+def with_volumes(node: Node, volumes: Iterable[str]) -> Node:
+    """The node with the labels of exactly these volumes."""
+    others = {name: value for name, value in node.labels.items() if not name.startswith(PIN_LABEL)}
+    return replace(node, labels=others | {f"{PIN_LABEL}{volume}": PINNED for volume in volumes})
+
+
+def pins_of(service: JsonObject) -> tuple[str, ...]:
+    """The volumes whose constraint a service's spec has."""
+    constraints = list_at(service, *_CONSTRAINTS)
+    return tuple(volume for volume in local_volumes(service) if constraint_of(volume) in constraints)
+
+
+def with_pins(service: JsonObject, volumes: Iterable[str]) -> JsonObject:
+    """Add the constraints of those of the volumes that the spec mounts."""
+    missing = sorted({*volumes}.intersection(local_volumes(service)).difference(pins_of(service)))
+    return _constrained(service, [*map(str, list_at(service, *_CONSTRAINTS)), *map(constraint_of, missing)])
+
+
+def without_pins(service: JsonObject, volumes: Collection[str] | None = None) -> JsonObject:
+    """Remove the constraints of these volumes, or of all that the spec mounts."""
+    gone = {constraint_of(volume) for volume in pins_of(service) if volumes is None or volume in volumes}
+    return _constrained(service, [str(one) for one in list_at(service, *_CONSTRAINTS) if one not in gone])
+
+
+def _constrained(service: JsonObject, constraints: list[str]) -> JsonObject:
+    if constraints == list(list_at(service, *_CONSTRAINTS)):
+        return service
+    template = object_at(service, "TaskTemplate")
+    placement = {**object_at(template, "Placement"), "Constraints": constraints}
+    return {**service, "TaskTemplate": {**template, "Placement": placement}}

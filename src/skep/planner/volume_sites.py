@@ -1,0 +1,120 @@
+"""Finds out on which node each local volume of a Swarm lives. Everything that must know this asks here.
+
+The Swarm overrules the store: a node's label comes first, then the stored pin, then the node of the volume's writer.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+from skep.model.dataclass import dataclass
+from skep.model.engine import Node, Service, Task
+from skep.model.nodes import address_of
+from skep.model.volumes import Pin, VolumeSite, VolumeState, is_single, local_volumes, pins_of, volumes_on
+
+
+@dataclass(frozen=True, slots=True)
+class SwarmData:
+    """A Swarm's nodes, some or all of its services with their tasks, and the stored pins by volume."""
+
+    nodes: Sequence[Node]
+    services: Sequence[Service]
+    tasks: Sequence[Task]
+    pins: Mapping[str, Pin]
+
+    def node(self, id: str) -> Node | None:
+        return next((node for node in self.nodes if node.id == id), None)
+
+    def users(self, volume: str) -> list[Service]:
+        """The services that mount the volume."""
+        return [service for service in self.services if volume in local_volumes(service.spec)]
+
+    def tasks_of(self, service: Service) -> list[Task]:
+        return [task for task in self.tasks if task.service_id == service.id]
+
+
+def sites(data: SwarmData, disposable: Collection[str] = ()) -> tuple[VolumeSite, ...]:
+    """The volumes that are pinned, stored, or written by a service with one replica, sorted by name."""
+    written = {v for one in data.services if is_single(one.spec) for v in local_volumes(one.spec, written=True)}
+    pinned = [*map(volumes_on, data.nodes), *(pins_of(service.spec) for service in data.services)]
+    return tuple(site_of(data, volume) for volume in sorted(written.difference(disposable).union(data.pins, *pinned)))
+
+
+def site_of(data: SwarmData, volume: str) -> VolumeSite:
+    """Where a volume lives. Its `pin` is what the store should say."""
+    users, pin = data.users(volume), _pin(data, volume)
+    node = data.node(pin.node_id) if pin else None
+    unpinned = [one for one in users if is_single(one.spec) and volume not in pins_of(one.spec)]
+    if pin and not (pin.exempt or pin.strayed_to):
+        writers = [one for one in unpinned if volume in local_volumes(one.spec, written=True)]
+        running = (data.node(task.node_id) for one in writers for task in data.tasks_of(one) if task.runs)
+        pin = replace(pin, strayed_to=next((name_of(one) for one in running if one and one.id != pin.node_id), ""))
+    site = VolumeSite(volume, VolumeState.UNKNOWN, pin, node, _names(users), _names(unpinned))
+    return replace(site, state=_state(data, site))
+
+
+def _names(services: Sequence[Service]) -> tuple[str, ...]:
+    return tuple(sorted(service.name for service in services))
+
+
+def name_of(node: Node) -> str:
+    """The name by which users know a node."""
+    return node.hostname or node.id
+
+
+def pin_to(volume: str, node: Node, *, labelled: bool) -> Pin:
+    """The record of a volume on this node."""
+    return Pin(volume, node.id, node.hostname, address_of(node), node.created_s, labelled=labelled)
+
+
+def _pin(data: SwarmData, volume: str) -> Pin | None:
+    stored = data.pins.get(volume)
+    if labelled := [node for node in data.nodes if volume in volumes_on(node)]:
+        node = min(labelled, key=lambda one: (one.state == "down", stored is None or one.id != stored.node_id))
+        is_known = stored is not None and stored.node_id == node.id
+        return replace(stored, labelled=True, exempt="") if stored and is_known else pin_to(volume, node, labelled=True)
+    if stored or _is_constrained(data, volume):
+        return stored
+    writers = [s for s in data.services if is_single(s.spec) and volume in local_volumes(s.spec, written=True)]
+    nodes = {last.id: last for service in writers if (last := _last_node(data, service))}
+    if not nodes:
+        return None
+    return replace(pin_to(volume, nodes[min(nodes)], labelled=False), exempt="split" if len(nodes) > 1 else "")
+
+
+def _is_constrained(data: SwarmData, volume: str) -> bool:
+    return any(volume in pins_of(service.spec) for service in data.services)
+
+
+def _last_node(data: SwarmData, service: Service) -> Node | None:
+    """The node on which the service runs, or last ran."""
+    started = [task for task in data.tasks_of(service) if task.state in ("running", "complete") or task.container_id]
+    return data.node(max(started, key=lambda task: (task.runs, task.created_s)).node_id) if started else None
+
+
+def _state(data: SwarmData, site: VolumeSite) -> VolumeState:
+    pin, node = site.pin, site.node
+    if pin is None:
+        return VolumeState.LOST if _is_constrained(data, site.volume) else VolumeState.UNKNOWN
+    labelled = [one for one in data.nodes if site.volume in volumes_on(one) and one.state != "down"]
+    applies = {
+        VolumeState.REMOTE: pin.exempt == "remote",
+        VolumeState.SPLIT: pin.exempt == "split" or len(labelled) > 1,
+        VolumeState.LEFT_BEHIND: bool(pin.strayed_to),
+        VolumeState.LOST: node is None,
+        VolumeState.UNAVAILABLE: node is not None and (node.state == "down" or node.availability == "drain"),
+        VolumeState.NOT_PINNED: not pin.labelled or bool(site.unpinned),
+    }
+    return next((state for state, does in applies.items() if does), VolumeState.PINNED)
+
+
+def successor(data: SwarmData, site: VolumeSite) -> Node | None:
+    """The node that the volume's machine has become by joining again, if any. Whether it has the volume is not known.
+
+    The name alone proves nothing: many hosts are called `debian`, and each may have an old copy.
+    """
+    pin = site.pin
+    if pin is None or pin.exempt or (site.node is not None and site.node.state != "down"):
+        return None
+    later = [node for node in data.nodes if node.state == "ready" and node.created_s > pin.joined_s]
+    same = [node for node in later if (node.hostname, address_of(node)) == (pin.hostname, pin.address)]
+    return same[0] if len(same) == 1 else None

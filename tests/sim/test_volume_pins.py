@@ -1,0 +1,296 @@
+"""A service with a local volume stays with its data: through outages, releases, adoptions and a lost state."""
+
+import pytest
+
+from skep.model.engine import Volume
+from skep.model.overview import Attention
+from skep.model.spec import Key
+from skep.store.memory import MemoryStore
+from tests.sim.controller import managers, workers, workload
+from tests.sim.database import VOLUME, Database, with_database
+
+EMPTY = f"skep volume pin {VOLUME} NODE --force"
+
+
+async def unmanaged_machines(shop: Database) -> None:
+    """Leave the workers to the test, so that no group restarts or replaces them."""
+    [group] = [view for view in await shop.sim.views() if view.role == "worker"]
+    await shop.core.free(Key.parse(group.key), "ann")
+
+
+def machine(shop: Database, name: str):
+    return next(one for one in shop.sim.world.machines.values() if one.host.name == name)
+
+
+@with_database
+async def test_a_new_volume_is_labelled_before_its_service_exists(shop):
+    labelled_first = []
+
+    def look(what, by_us):
+        if what == "service shop_db created":
+            labelled_first.append(shop.labelled())
+
+    shop.sim.world.watch(look)
+    await shop.deploy()
+    assert labelled_first == [shop.runs_on()] == [shop.copies()]
+    assert shop.pins() == (VOLUME,)
+    assert await shop.problems() == {}
+    await shop.deploy()
+    assert shop.change == "unchanged"
+
+
+@with_database
+async def test_the_service_waits_for_a_node_that_is_down(shop):
+    await shop.deploy()
+    await unmanaged_machines(shop)
+    node = shop.node()
+    shop.sim.world.stop(machine(shop, node.host.name))
+    problem = (await shop.problems(90))["WaitingForVolume"]
+    assert problem.attention is Attention.NEEDS_YOU
+    assert problem.cause == f"waits for volume {VOLUME} on node {node.host.name}, which is down"
+    assert EMPTY in problem.advice
+    assert shop.runs_on() == []
+    node.host.boot()
+    assert await shop.problems(90) == {}
+    assert shop.runs_on() == shop.copies() == [node.host.name]
+
+
+@with_database
+async def test_the_service_waits_for_a_drained_node(shop):
+    await shop.deploy()
+    node = shop.node()
+    shop.set_node(node, availability="drain")
+    assert f"skep activate {node.host.name}" in (await shop.problems())["WaitingForVolume"].advice
+    shop.set_node(node, availability="active")
+    assert await shop.problems() == {}
+    assert shop.runs_on() == shop.copies() == [node.host.name]
+
+
+@pytest.mark.parametrize("keeps_disk", [True, False])
+def test_the_label_follows_a_machine_that_joins_again_only_with_the_volume(keeps_disk):
+    async def test(shop):
+        await shop.deploy()
+        old, host = shop.node(), shop.node().host
+        host.leave()
+        if not keeps_disk:
+            host.volumes.clear()
+        shop.swarm.admit(host, shop.swarm.tokens().worker, old.addr)
+        problems = await shop.problems(200)
+        if keeps_disk:
+            assert shop.node().id == host.node_id != old.id
+            assert shop.labelled() == shop.copies() == [host.name]
+        else:
+            assert f"volume {VOLUME} on node {host.name}" in problems["WaitingForVolume"].cause
+            assert shop.runs_on() == shop.copies() == []
+
+    with_database(test)()
+
+
+@with_database
+async def test_a_label_that_is_removed_by_hand_returns(shop):
+    await shop.deploy()
+    node = shop.node()
+    shop.set_node(node, labels={})
+    await shop.problems(90)
+    assert shop.labelled() == shop.runs_on() == shop.copies() == [node.host.name]
+
+
+@with_database
+async def test_the_pin_outlives_the_stack_and_the_state(shop):
+    await shop.deploy()
+    home, tasks = shop.runs_on(), shop.tasks()
+    shop.sim.store = MemoryStore()
+    await shop.restart()
+    await shop.sim.apply(managers(), workers(2))
+    await shop.sim.converged(300)
+    await shop.deploy(adopt=True)
+    assert (shop.tasks(), shop.pins()) == (tasks, (VOLUME,))
+    await shop.core.remove(shop.spec().key, "ann", False)
+    await shop.settle()
+    await shop.deploy()
+    assert shop.runs_on() == shop.copies() == home
+
+
+@with_database
+async def test_a_constraint_without_a_label_is_never_pinned_anew(shop):
+    await shop.deploy()
+    shop.sim.store = MemoryStore()
+    await shop.restart()
+    shop.set_node(shop.node(), labels={})
+    await shop.sim.apply(managers(), workers(2))
+    await shop.sim.converged(300)
+    await shop.send(adopt=True)
+    assert "whose node has left the Swarm" in (await shop.problems())["WaitingForVolume"].cause
+    assert shop.labelled() == shop.runs_on() == []
+
+
+@with_database
+async def test_adoption_labels_the_node_and_the_next_release_adds_the_constraint(shop):
+    await shop.deploy_with_docker()
+    home, tasks = shop.runs_on(), shop.tasks()
+    await shop.deploy(adopt=True)
+    assert (shop.labelled(), shop.pins(), shop.tasks()) == (home, (), tasks)
+    problem = (await shop.problems())["NotPinned"]
+    assert (problem.attention, problem.command) == (Attention.ON_PURPOSE, f"skep volume pin {VOLUME}")
+    shop.db["environment"] = {"A": "1"}
+    await shop.deploy()
+    assert (shop.runs_on(), shop.copies(), shop.pins()) == (home, home, (VOLUME,))
+    assert await shop.problems() == {}
+
+
+@with_database
+async def test_swarms_rollback_of_the_first_pinned_release_stays_with_the_data(shop):
+    shop.db["deploy"]["update_config"] = {"failure_action": "rollback"}
+    await shop.deploy_with_docker()
+    home = shop.runs_on()
+    await shop.deploy(adopt=True)
+    shop.sim.world.mark_bad("web:2")
+    shop.db["image"] = "web:2"
+    await shop.send()
+    await shop.sim.clock.sleep(200)
+    assert shop.swarm.services.named("shop_db").update_state == "rollback_completed"
+    assert (shop.runs_on(), shop.copies(), shop.pins()) == (home, home, (VOLUME,))
+
+
+@with_database
+async def test_an_unpinned_service_that_swarm_has_moved_needs_a_user(shop):
+    await shop.deploy_with_docker()
+    await shop.deploy(adopt=True)
+    node = shop.node()
+    shop.set_node(node, availability="drain")
+    await shop.sim.clock.sleep(40)
+    shop.set_node(node, availability="active")
+    shop.db["environment"] = {"A": "1"}
+    await shop.deploy()
+    problem = (await shop.problems())["DataLeftBehind"]
+    assert problem.attention is Attention.NEEDS_YOU
+    assert f"volume {VOLUME}, which is on node {node.host.name}" in problem.cause
+    assert shop.pins() == ()
+
+
+@with_database
+async def test_services_that_share_volumes_share_a_node_that_suits_them_all(shop):
+    last = shop.workers[-1].host.name
+    there = {"placement": {"constraints": [f"node.hostname=={last}"]}}
+    shop.file["volumes"]["dumps"] = {}
+    shop.file["services"] |= {
+        "archive": {"image": "web:1", "volumes": ["data:/data:ro", "dumps:/dumps"]},
+        "upload": {"image": "web:1", "volumes": ["dumps:/dumps:ro"], "deploy": there, "depends_on": ["db"]},
+    }
+    await shop.deploy()
+    assert shop.runs_on() == shop.runs_on("shop_archive") == shop.runs_on("shop_upload") == [last]
+    assert shop.pins("shop_archive") == (VOLUME, "shop_dumps")
+
+
+@with_database
+async def test_unrelated_volumes_are_spread(shop):
+    shop.file["volumes"]["other"] = {}
+    shop.file["services"]["second"] = {**shop.db, "volumes": ["other:/data"]}
+    await shop.deploy()
+    assert shop.runs_on() != shop.runs_on("shop_second")
+
+
+@pytest.mark.parametrize(
+    ("service", "volume"),
+    [
+        ({"deploy": {"replicas": 2}}, {}),
+        ({"deploy": {"mode": "global"}}, {}),
+        ({"volumes": ["data:/data:ro"]}, {}),
+        ({}, {"x-skep": {"disposable": True}}),
+        ({}, {"driver": "rexray"}),
+        ({}, {"driver_opts": {"type": "nfs", "o": "addr=nas", "device": ":/data"}}),
+        ({}, {"name": "data-{{.Task.Slot}}"}),
+    ],
+)
+def test_other_volumes_are_not_pinned(service, volume):
+    async def test(shop):
+        shop.db |= service
+        shop.file["volumes"]["data"] = volume
+        await shop.deploy()
+        assert shop.pins() == ()
+        assert not any(name.startswith("skep.volume") for node in shop.swarm.nodes.values() for name in node.labels)
+        assert await shop.problems() == {}
+
+    with_database(test)()
+
+
+@with_database
+async def test_an_external_volume_that_the_nodes_mount_from_elsewhere_is_not_pinned(shop):
+    for node in shop.workers:
+        node.host.volumes["data"] = Volume("data", {}, 0.0, options={"type": "nfs"})
+    shop.file["volumes"]["data"] = {"external": True}
+    await shop.deploy()
+    assert (len(shop.runs_on()), shop.pins(), await shop.problems()) == (1, (), {})
+
+
+@with_database
+async def test_a_volume_that_becomes_disposable_loses_its_pin(shop):
+    await shop.deploy()
+    tasks = shop.tasks()
+    shop.file["volumes"]["data"] = {"x-skep": {"disposable": True}}
+    await shop.send()
+    await shop.problems(90)
+    assert (shop.pins(), shop.labelled(), shop.tasks()) == ((), [], tasks)
+    assert await shop.core.pins.stored("managers") == {}
+
+
+@with_database
+async def test_a_volume_of_an_earlier_deploy_is_found(shop):
+    for node in shop.workers:
+        shop.name = f"shop{node.id}"
+        node.host.volumes[f"{shop.name}_data"] = Volume(f"{shop.name}_data", {}, 0.0)
+        await shop.deploy()
+        assert shop.runs_on(f"{shop.name}_db") == shop.copies(f"{shop.name}_data") == [node.host.name]
+
+
+@with_database
+async def test_skep_does_not_choose_between_two_copies(shop):
+    for node in shop.workers:
+        node.host.volumes[VOLUME] = Volume(VOLUME, {}, 0.0)
+    await shop.send()
+    problem = (await shop.problems())["WaitingForVolume"]
+    assert all(node.host.name in problem.cause for node in shop.workers)
+    assert shop.swarm.services.find("shop_db") is None
+    del shop.workers[0].host.volumes[VOLUME]
+    await shop.settle()
+    assert shop.runs_on() == [shop.workers[1].host.name]
+
+
+@with_database
+async def test_a_node_that_does_not_respond_is_not_taken_for_empty(shop):
+    node = shop.workers[-1]
+    node.host.volumes[VOLUME] = Volume(VOLUME, {}, 0.0)
+    shop.sim.world.cut(machine(shop, node.host.name), 100)
+    await shop.send()
+    assert f"on node {node.host.name}" in (await shop.problems())["WaitingForVolume"].cause
+    await shop.settle()
+    assert shop.runs_on() == shop.copies() == [node.host.name]
+
+
+@with_database
+async def test_no_node_is_chosen_until_one_fits(shop):
+    shop.db["deploy"] = {"placement": {"constraints": ["node.labels.disk==ssd"]}}
+    await shop.send()
+    assert "node.labels.disk==ssd" in (await shop.problems())["Unplaceable"].cause
+    shop.set_node(shop.workers[-1], labels={"disk": "ssd"})
+    await shop.settle()
+    assert shop.runs_on() == shop.labelled() == [shop.workers[-1].host.name]
+
+
+def notes(count=1, **fields):
+    return workload("notes", count) | {"Mounts": [{"Type": "volume", "Source": "notes", "Target": "/data"}], **fields}
+
+
+@with_database
+async def test_a_workload_keeps_its_pin_through_releases_scales_and_an_undo(shop):
+    await shop.sim.apply(notes())
+    await shop.settle()
+    home = shop.runs_on("notes")
+    for spec in (notes(Env={"A": "1"}), notes(0), notes(2), notes()):
+        await shop.sim.apply(spec)
+        await shop.settle()
+        assert shop.pins("notes") == ("notes",)
+    shop.sim.world.mark_bad("web:2")
+    await shop.sim.apply(notes(Image="web:2", Mounts=[]))
+    await shop.sim.clock.sleep(300)
+    assert (shop.runs_on("notes"), shop.copies("notes"), shop.pins("notes")) == (home, home, ("notes",))
