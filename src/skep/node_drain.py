@@ -25,8 +25,10 @@ from skep.model.service_drain import (
     nodes_left,
     returned,
 )
+from skep.model.service_update import disturbs_others, may_disturb
 from skep.model.state import Phase
 from skep.ports import Advance, Clock, Clusters, Engine
+from skep.service_updates import send_update
 
 # --- Moving replicas off a node
 
@@ -127,14 +129,23 @@ class Moves:
         return [s for s in await self._movable_services(node) if is_settled(s) or node.id in nodes_left(s.spec)]
 
     async def _movable_services(self, node: Node) -> Sequence[Service]:
-        """Return the movable services whose replicas on the node all use the current template."""
+        """Return the movable services whose replicas on the node all use the current template.
+
+        A service whose move would also replace other replicas is left to the drain.
+        """
         manager = await self._manager()
         tasks = [t for t in await manager.tasks({"node": [node.id]}) if t.runs and t.slot]
         if not tasks:
             return []
         of = Counter(t.service_id for t in tasks)
         found = [s for s in await manager.services() if s.id in of and is_moved(s, of[s.id])]
-        return [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
+        current = [s for s in found if all(t.template in ("", s.template) for t in tasks if t.service_id == s.id)]
+        return [s for s in current if not await self._disturbs_others(s, node)]
+
+    async def _disturbs_others(self, service: Service, node: Node) -> bool:
+        if not may_disturb(service, node.id):
+            return False
+        return disturbs_others(service, await (await self._manager()).tasks({"service": [service.id]}), node.id)
 
     async def begin(self, node: Node, *, halt: bool = False) -> None:
         """Add a constraint that keeps the services off the node. With `halt`, a failed replacement pauses its move."""
@@ -145,7 +156,7 @@ class Moves:
 
         self._began_s = self._clock.monotonic_s()
         for service in await self.candidates(node):
-            await self._change(service, constrained)
+            await self._change(service, constrained, may_rerun=False)
 
     async def failure(self, node: Node) -> str:
         """Describe a failed replacement that has halted a move, or return ""."""
@@ -199,18 +210,21 @@ class Moves:
         return here <= expected & unplaceable and not any(t.state in _STARTING for t in live)
 
     async def end(self, node: Node) -> None:
-        """Remove the constraint again. Services are found by label, so this also works after a crash."""
+        """Remove the constraint again. Services are found by label, so this also works after a crash.
+
+        A replica that has completed meanwhile is on a node that both placements allow, so it does not run again.
+        """
         for service in await (await self._manager()).services():
             if node.id in nodes_left(service.spec):
-                await self._change(service, lambda spec: returned(spec, [node.id]))
+                await self._change(service, lambda spec: returned(spec, [node.id]), may_rerun=True)
 
-    async def _change(self, service: Service, change: Callable[[JsonObject], JsonObject]) -> None:
+    async def _change(self, service: Service, change: Callable[[JsonObject], JsonObject], *, may_rerun: bool) -> None:
         async def attempt() -> None:
             manager = await self._manager()
             now = next((s for s in await manager.services({"id": [service.id]}) if s.id == service.id), None)
             if now is not None and change(now.spec) != now.spec:
                 with suppress(NotFoundError):
-                    await manager.update_service(now.id, now.version, change(now.spec))
+                    await send_update(manager, now, change(now.spec), may_rerun=may_rerun)
 
         await _retry_on_conflict(attempt, f"service {service.name}", self._clock, self._random)
 

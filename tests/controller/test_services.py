@@ -48,7 +48,7 @@ class OneService:
     async def earlier_specs(self, service: str) -> Mapping[str, JsonObject]:
         return {task.template: {} for task in self._tasks}
 
-    async def update_service(self, service: str, version: int, spec: JsonObject) -> None:
+    async def update_service(self, service: str, version: int, spec: JsonObject, login: str | None = None) -> None:
         self.sent = spec
 
 

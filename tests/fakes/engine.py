@@ -174,10 +174,10 @@ class FakeEngine(LocalCalls):
         return [service for service in swarm.services.listed() if _matches(filters, _service_facts(service))]
 
     async def create_service(self, spec: JsonObject, login: str | None = None) -> str:
-        return await self._manage("create service", lambda swarm: swarm.services.create(spec))
+        return await self._manage("create service", lambda swarm: swarm.services.create(spec, login))
 
     async def update_service(self, service: str, version: int, spec: JsonObject, login: str | None = None) -> None:
-        await self._manage("update service", lambda swarm: swarm.services.update(service, version, spec))
+        await self._manage("update service", lambda swarm: swarm.services.update(service, version, spec, login))
 
     async def remove_service(self, service: str) -> None:
         try:

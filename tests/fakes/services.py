@@ -38,6 +38,8 @@ class Orchestrator:
         self._kernel = swarm.kernel
         self._services: dict[str, SimService] = {}
         self.bad_images: set[str] = set()
+        self.host_login = ""
+        """The registry login of skep's host."""
 
     # --- what clients see and ask -----------------------------------------------------------------------------------
 
@@ -63,7 +65,7 @@ class Orchestrator:
             raise NotFoundError(f"service {service} not found")
         return known
 
-    def create(self, spec: JsonObject) -> str:
+    def create(self, spec: JsonObject, login: str | None = "") -> str:
         name = str(spec.get("Name", ""))
         if not re.fullmatch(r"[a-zA-Z0-9]+([-_]+[a-zA-Z0-9]+)*", name):
             raise SpecRefusedError(
@@ -74,6 +76,7 @@ class Orchestrator:
                 f"rpc error: code = AlreadyExists desc = name conflicts with an existing object: service {name}"
             )
         service = SimService(self._kernel.identity(), with_defaults(spec), self._kernel.clock.wall_s(), version=10)
+        service.login = self.host_login if login is None else login
         self._services[service.id] = service
         self._kernel.changed(f"service {name} created", by_us=True)
         self._turn_to(service, self._kernel.timings.update_begin_s)
@@ -84,7 +87,7 @@ class Orchestrator:
         service.begins_s = self._kernel.now_s() + after_s
         self._kernel.later(after_s + 1e-6, self.reconcile)
 
-    def update(self, name: str, version: int, spec: JsonObject) -> None:
+    def update(self, name: str, version: int, spec: JsonObject, login: str | None = "") -> None:
         service = self.named(name)
         if service.version != version:
             raise ConflictError("rpc error: code = Unknown desc = update out of sequence")
@@ -94,6 +97,7 @@ class Orchestrator:
         if updated["Mode"].keys() != service.spec["Mode"].keys():
             raise RecreateRequiredError("rpc error: code = Unimplemented desc = service mode change is not allowed")
         service.previous, service.spec = service.spec, updated
+        service.login = (self.host_login if login is None else login) or service.login
         service.version += 1
         service.update_state, service.update_message, service.update_began_s = "", "", 0.0
         service.not_before.clear()
@@ -179,6 +183,9 @@ class Orchestrator:
     def _misplace(self, service: SimService) -> None:
         for task in [task for task in service.tasks if task.live and task.node_id in self._swarm.nodes]:
             task.misplaced = not _may_run(service, self._swarm.nodes[task.node_id])
+        for task in [task for task in service.tasks if task.login != service.login]:
+            # IsTaskDirty overlooks another login only in a running task whose placement is the same.
+            task.misplaced |= task.state == "complete" or (task.live and task.constraints != service.constraints)
 
     def _nodes(self, service: SimService) -> list["SimNode"]:
         nodes = [n for n in self._swarm.nodes.values() if n.state == "ready" and n.availability == "active"]
@@ -313,6 +320,7 @@ class Orchestrator:
             self._kernel.identity(), service.id, slot, node_id, service.template, service.image, service.version
         )
         task.created_s = self._kernel.clock.wall_s()
+        task.login, task.constraints = service.login, service.constraints
         others = [before.template for before in service.tasks if slot_of(service, before) == slot_of(service, task)]
         task.by_update = service.updating and task.template not in others
         for before in service.tasks:

@@ -44,6 +44,8 @@ class SimTask:
     by_update: bool = False
     moved: bool = False
     misplaced: bool = False
+    login: str = ""
+    constraints: tuple[str, ...] = ()
 
     @property
     def template(self) -> str:
@@ -75,6 +77,7 @@ class SimService:
     created_s: float
     version: int
     previous: dict[str, Any] | None = None
+    login: str = ""
     update_state: str = ""
     update_message: str = ""
     update_began_s: float = 0.0
@@ -92,6 +95,10 @@ class SimService:
     @property
     def template(self) -> str:
         return template_of(self.spec)
+
+    @property
+    def constraints(self) -> tuple[str, ...]:
+        return tuple((self.spec["TaskTemplate"].get("Placement") or {}).get("Constraints") or ())
 
     @property
     def image(self) -> str:

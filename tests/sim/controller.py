@@ -118,8 +118,12 @@ class Simulation:
             wakeups=wakeups,
             node_endpoints=self.node_endpoints,
             logins=self.logins,
+            mark_of_login=self._mark_of_login,
         )
         return ControlPlane(ports, Options(overview=self.overview))
+
+    async def _mark_of_login(self, image: str) -> str:
+        return "".join(swarm.services.host_login for swarm in self.world.swarms())
 
     @contextlib.asynccontextmanager
     async def running(self) -> AsyncIterator[ControlPlane]:

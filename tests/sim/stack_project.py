@@ -129,7 +129,7 @@ def changes(plan: StackPlanView) -> dict[str, str]:
     return {name: change for name, change in both.items() if change != "unchanged"}
 
 
-def simulated(test: Callable[[Project], Awaitable[None]], seed: int = 1) -> Callable[[], None]:
+def simulated(test: Callable[[Project], Awaitable[None]], seed: int = 1, limit_s: float = 3600) -> Callable[[], None]:
     """Run a test in virtual time, on a Swarm of two nodes."""
 
     async def main() -> None:
@@ -141,4 +141,4 @@ def simulated(test: Callable[[Project], Awaitable[None]], seed: int = 1) -> Call
         finally:
             await project.life.kill()
 
-    return lambda: run(main)
+    return lambda: run(main, limit_s)

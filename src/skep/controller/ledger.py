@@ -151,7 +151,7 @@ class FailureCounter:
         if entry.kind is not ActionKind.UPDATE or member is None or not self._sight.desired.in_place:
             return ""
         fields = spec_fields(path for path in member.drift if path not in LEFT_SO)
-        if not fields or member.fingerprint != entry.fingerprint:
+        if not fields or not member.fingerprint == entry.fingerprint == self._sight.desired.fingerprint:
             return ""
         return f"the service was updated, but still differs from the spec in {', '.join(fields)}"
 

@@ -5,9 +5,10 @@ import random
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 from typing import Any, TypeVar
 
-from skep.controller import rounds, service_canary, service_pages, service_status, service_undo
+from skep.controller import rounds, service_canary, service_completions, service_pages, service_status, service_undo
 from skep.controller.backend import Resolved
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.group_images import GroupImages
@@ -15,6 +16,7 @@ from skep.controller.group_readiness import Readiness, is_newer
 from skep.controller.image_digests import is_awaited, is_due, pin_on_swarm, pinned, settled_image
 from skep.controller.memory_kills import MemoryKills
 from skep.controller.ownership import Owner, OwnerProbes, taken_over
+from skep.controller.returning_drift import ReturningDrift
 from skep.controller.revisions import (
     apply_pause,
     as_begun,
@@ -42,11 +44,13 @@ from skep.model.images import ALIAS_PREFIX, is_id, is_of_tag, same_image
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
+from skep.model.service_update import LOGIN_LABEL, Login, wants_renewal
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.spec_time import spec_ms_of
+from skep.model.stack import LeftField
 from skep.model.state import EVERYTHING, Desired, Entry, Health, Life, Limits, Member, Observed, Phase, Record
 from skep.model.volumes import is_single, kept_volumes, local_volumes, pins_of, volumes_on, with_pins
-from skep.planner import service_adoption, service_spec
+from skep.planner import left_fields, service_adoption, service_spec, stack_service
 from skep.planner.docker_limits import newer_fields, swarm_refusal, version_refusal
 from skep.planner.members import lasting_s
 from skep.planner.messages import LOST_BUILD
@@ -66,6 +70,7 @@ from skep.planner.service_spec import (
 )
 from skep.planner.volume_pins import ServicePins
 from skep.ports import Actuator, Advance, Clock, Engine, Secrets
+from skep.service_updates import send_update
 from skep.store.documents import SpecDocument, readable, spec_of
 
 DOUBLED_S = 10.0
@@ -111,12 +116,6 @@ class LastResults:
 
 
 # --- Registry logins
-#
-# Nodes pull with the login that Swarm stored with the service. Sending a newer login restarts no task whose template
-# and placement match the service.
-
-LOGIN_LABEL = "skep.login"
-"""On the service: a keyed hash of the login that was sent with it."""
 
 MarkOfLogin = Callable[[str], Awaitable[str]]
 """Maps an image to a string that changes with its registry's credentials. Empty without credentials."""
@@ -125,25 +124,6 @@ MarkOfLogin = Callable[[str], Awaitable[str]]
 async def no_logins(image: str) -> str:
     """The MarkOfLogin of a host without registry credentials."""
     return ""
-
-
-def is_renewed(service: Service, tasks: Sequence[Task], login: str, *, asked: bool, label: str = LOGIN_LABEL) -> bool:
-    """Whether to send a newer login now. It is never sent during an update.
-
-    It waits until it restarts no task, unless it is `asked` for by a new generation or a failed pull.
-    """
-    is_known = not login or service.labels.get(label) == login
-    if is_known or service.update_state in ("updating", "rollback_started"):
-        return False
-    made = (service.template, service.placement)
-    return asked or all((task.template, task.placement) == made for task in tasks if task.runs)
-
-
-def with_login(spec: JsonObject, login: str) -> JsonObject:
-    """Add the login's label to a spec. Without a login, Swarm keeps the stored one."""
-    labels = spec["Labels"]
-    assert isinstance(labels, Mapping)
-    return {**spec, "Labels": {**labels, LOGIN_LABEL: login}} if login else spec
 
 
 # --- Workloads
@@ -179,6 +159,8 @@ class Workload:
     has_run: its service has existed.
     last_complete: the revision to restore if this release fails.
     awaits_image: groups are still copying the image to their machines, so the tag is not pinned yet.
+    completed_of: the fingerprint with which all replicas have completed, or empty.
+    released: the fields that this release sets even if they are left to another tool.
     """
 
     spec: WorkloadSpec
@@ -200,15 +182,24 @@ class Workload:
     awaits_image: bool = False
     group_images: GroupImages | None = None
     memory_kills: MemoryKills | None = None
+    completed_of: str = ""
+    released: frozenset[LeftField] = frozenset()
+    returning_drift: ReturningDrift | None = None
 
     async def image_alias(self) -> str:
         """Implements image_digests.FindAlias."""
         images, manager = self.group_images, self.engine
         return await images.alias_on(self.cluster, self.spec, manager) if images and manager else ""
 
+    def left(self, found: Service, fingerprint: str) -> frozenset[LeftField]:
+        """The fields in which the service keeps its live values."""
+        fields = left_fields.left_fields(self.spec, found.spec)
+        return fields if found.labels.get(FINGERPRINT_LABEL) == fingerprint else fields - self.released
+
     def _rendered_for(self, found: Service, fingerprint: str) -> JsonObject:
         """The desired spec, in the format that the service uses."""
-        rendered = self.rendered
+        left = self.left(found, fingerprint)
+        rendered = {format: left_fields.with_left(one, found.spec, left) for format, one in self.rendered.items()}
         format = service_spec.format_of_service(found.labels, found.spec.get("TaskTemplate"), rendered, fingerprint)
         if self.drops_grace and found.labels.get(FINGERPRINT_LABEL) != fingerprint:
             format = FORMAT
@@ -235,7 +226,7 @@ class Workload:
         spec = service_spec.labelled(wanted, self.owner.uid, fingerprint, self.spec_ms)
         if service_adoption.is_adopted(found.labels):
             spec = service_adoption.over_adopted(found.spec, service_adoption.said(wanted, self.spec), spec)
-        return with_login(_with_platforms(found.spec, spec, self.platforms), self.login)
+        return _with_platforms(found.spec, spec, self.platforms)
 
 
 STOPPING_POLL_S = 0.5
@@ -290,7 +281,7 @@ class ServiceBackend:
         self._topology, self._clusters, self._secrets = topology, clusters, secrets
         self._clock, self._rng, self._controller, self._limits = clock, rng, controller, limits
         self._prepare_stack_service, self._pins = prepare_stack_service, pins
-        self._timers, self._results = Timers(), LastResults()
+        self._timers, self._results, self._returning_drift = Timers(), LastResults(), ReturningDrift()
         self._keep_log, self._group_images, self._memory_kills = keep_log, group_images, memory_kills
 
     async def resolve(
@@ -332,6 +323,8 @@ class ServiceBackend:
             awaits_image=bool(loading) and pins,
             group_images=self._group_images,
             memory_kills=self._memory_kills,
+            completed_of=record.ledger.completed_of if record.ledger.completed else "",
+            returning_drift=self._returning_drift,
         )
         prepare = self._prepare_stack_service if spec.stack else self._prepare
         prepared = await prepare(asked, record, workload, self._desired(document, spec))
@@ -405,6 +398,7 @@ class ServiceBackend:
             login=await self._login(image) if engine else "",
             drops_grace=spec.stop_grace_s == 0 and _grace_before(document) != 0,
             platforms=record.platforms,
+            released=released_fields(document, record, spec),
         )
         workload = replace(workload, last_complete=await self._last_complete(document, record, workload))
         refusal = "" if document.removed else swarm_refusal(spec) or await _version_refusal(workload)
@@ -496,6 +490,7 @@ class ServiceBackend:
         """Drop the timers of a deleted or freed workload."""
         self._timers.forget(document.key)
         self._results.forget(document.key)
+        self._returning_drift.forget(document.key)
 
 
 class ServiceActuator:
@@ -518,14 +513,42 @@ class ServiceActuator:
         self._clusters = clusters
         self._clock, self._rng = clock, rng
         self._canary: Service | None = None
-        self._expects_canary = False
+        self._expects_canary = self._is_leaving = False
+        self._observed: Service | None = None
         self.tasks: tuple[Task, ...] = ()
         self.template = ""
         self.pins = ServicePins()
 
     async def observe(self, desired: Desired) -> Observed:
-        observed = await self._observe_on_any_manager(desired)
+        observed, workload = await self._observe_on_any_manager(desired), self._workload
+        if workload.engine and observed.complete and not (desired.removed or observed.deployed_elsewhere):
+            observed = self._with_outside_changes(observed, desired) if observed.members else self._vanished(desired)
         return replace(observed, members=tuple([await self._with_advice(member) for member in observed.members]))
+
+    def _vanished(self, desired: Desired) -> Observed:
+        """The observation without a service. The fingerprint is empty while a secret, config or network is missing."""
+        workload = self._workload
+        if not workload.completed_of or desired.fingerprint not in ("", workload.completed_of):
+            return Observed()
+        member = Member(workload.spec.name, SLOT, workload.completed_of, source=workload.cluster)
+        return service_completions.removed(member, workload.spec.count or 1)
+
+    def _with_outside_changes(self, observed: Observed, desired: Desired) -> Observed:
+        """Withhold the repairs that would run a completed service again, and report what other tools keep changing."""
+        workload, found, [member] = self._workload, self._observed, observed.members
+        spec, fingerprint = workload.spec, desired.fingerprint
+        if found is None or member.foreign or not fingerprint or member.fingerprint != fingerprint:
+            return observed
+        if "replicas" in workload.left(found, fingerprint):
+            observed = replace(observed, drifted=left_fields.stopped_notice(spec, found.spec))
+        elif workload.completed_of == fingerprint or (0 < member.wanted <= member.completed and not member.running):
+            repairs = workload.is_asked_anew
+            observed = service_completions.unrepaired(member, found, self.tasks, spec.count, repairs=repairs)
+        if observed.drifted or workload.returning_drift is None:
+            return observed
+        now_s, has_drift = self._clock.monotonic_s(), bool(member.drift)
+        notice = workload.returning_drift.notice(spec, desired.generation, now_s, has_drift=has_drift)
+        return replace(observed, drifted=notice)
 
     async def _with_advice(self, member: Member) -> Member:
         workload = self._workload
@@ -582,11 +605,11 @@ class ServiceActuator:
             return Observed()
         last = workload.last_complete
         in_old_mode = last is not None and service_spec.modes_differ(found.spec, workload.rendered[FORMAT])
-        counted = service_status.counted(
-            last.spec if last and in_old_mode else workload.spec, found, tasks, nodes, self._clock.wall_s()
-        )
-        is_wanted_now = workload.is_asked_anew or counted.trouble.kind is NoteKind.IMAGE_PULL_FAILED
-        renewed = is_renewed(found, tasks, workload.login, asked=is_wanted_now)
+        spec = last.spec if last and in_old_mode else workload.spec
+        if "replicas" in workload.left(found, desired.fingerprint):
+            spec = replace(spec, count=stack_service.replicas_of(found.spec))
+        counted = service_status.counted(spec, found, tasks, nodes, self._clock.wall_s())
+        renewed = self._wants_renewal(found, tasks, counted)
         member = self._member(workload, desired, found, counted, interrupted=interrupted, renewed=renewed)
         if new := self._unmonitored(found, tasks):
             running_s = self._elapsed_s("monitor", {t.id for t in new if t.runs})
@@ -607,11 +630,22 @@ class ServiceActuator:
     async def _with_tasks(self, engine: Engine, found: Service) -> tuple[Service, Sequence[Task]]:
         """The service without its pins and the effects of drains in progress, and its tasks."""
         spec = self.pins.hidden(returned(found.spec, await drained_nodes(engine, found)))
+        self._is_leaving = bool(nodes_left(found.spec))
         tasks = await self._explained(
             engine, service_status.current_run(found, await service_pages.tasks_of(engine, found))
         )
         state = service_status.update_state(self._workload.spec, found, tasks)
-        return replace(found, spec=spec, update_state=state), tasks
+        self._observed = replace(found, spec=spec, update_state=state)
+        return self._observed, tasks
+
+    def _login(self, found: Service | None) -> Login:
+        """The login to send with an update, or to create the service with."""
+        return Login(None, {LOGIN_LABEL: self._workload.login} if self._workload.login else {})
+
+    def _wants_renewal(self, found: Service, tasks: Sequence[Task], counts: TaskCounts) -> bool:
+        """`found` is as observed: without the constraints of a drain."""
+        login = replace(self._login(found), is_urgent=counts.trouble.kind is NoteKind.IMAGE_PULL_FAILED)
+        return wants_renewal(found, tasks, login) and (login.is_urgent or not self._is_leaving)
 
     def _own(self, found: Service) -> Service:
         """The service without the constraints of pins and drains."""
@@ -625,7 +659,7 @@ class ServiceActuator:
     async def _needs_undo(self, engine: Engine, found: Service, tasks: Sequence[Task]) -> bool:
         """Whether the release failed and can be undone. A paused rollback stays: neither version is known to work."""
         spec = self._workload.spec
-        if spec.restart.once or UNDONE_LABEL in found.labels:
+        if spec.restart.once or UNDONE_LABEL in found.labels or left_fields.is_scheduled(found.spec):
             return False
         is_stopped = found.update_state == "paused" or service_undo.crashes_late(found, tasks, spec.updating)
         has_failed = (is_stopped and service_undo.is_failing(found, tasks)) or self._fails_to_start(found, tasks)
@@ -673,7 +707,8 @@ class ServiceActuator:
 
     def _changed(self, found: Service, fingerprint: str) -> tuple[str, ...]:
         workload = self._workload
-        inputs = (found.spec, found.labels, fingerprint, workload.spec, workload.rendered, workload.drops_grace)
+        wanted = (fingerprint, workload.spec, workload.rendered, workload.drops_grace, workload.released)
+        inputs = (found.spec, found.labels, *wanted)
         return self._results.of(workload.spec.key, "changed", inputs, lambda: workload.changed(found, fingerprint))
 
     def _member(
@@ -729,15 +764,16 @@ class ServiceActuator:
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         workload, _ = self._ready()
         spec = service_spec.labelled(workload.rendered[FORMAT], workload.owner.uid, entry.fingerprint, workload.spec_ms)
-        await self._create(with_login(_with_platforms({}, spec, workload.platforms), workload.login), advance)
+        await self._create(_with_platforms({}, spec, workload.platforms), advance)
 
-    async def _create(self, spec: JsonObject, advance: Advance, login: str | None = None) -> None:
-        workload, engine = self._ready()
+    async def _create(self, spec: JsonObject, advance: Advance) -> None:
+        (workload, engine), login = self._ready(), self._login(None)
         await advance(Phase.PROVISION)
         if service_spec.writes_to_data(workload.spec):
             await until_stopped(engine, workload.spec.name, self._clock)
         try:
-            await engine.create_service(self.pins.on_new(spec), login)
+            labelled = {**spec, "Labels": {**object_at(spec, "Labels"), **login.marks}}
+            await engine.create_service(self.pins.on_new(labelled), login.value)
         except ConflictError as error:
             if await self._find(engine, workload) is None:
                 named = await service_named(engine, workload.spec.name)
@@ -771,7 +807,7 @@ class ServiceActuator:
         is_retry = MOVED in member.drift or (is_failed and entry.reason is Reason.OUTDATED)
         if entry.reason is Reason.OUTDATED and not await self._passes_canary(desired):
             return
-        await self._apply(desired.fingerprint, advance, is_retry)
+        await self._apply(desired.fingerprint, advance, is_retry, entry.reason)
 
     def _needs_canary(self, desired: Desired, found: Service, tasks: Sequence[Task]) -> bool:
         workload = self._workload
@@ -804,7 +840,8 @@ class ServiceActuator:
         failed = _merged_with_live(found.spec, spec, is_forced=False, served=self._served(found, tasks))
         await self._remove_canary(engine)
         undone = service_undo.undo_spec(failed, before or found.spec, error, stops_first=False)
-        await engine.update_service(found.id, found.version, await self._pinned_again(found, undone))
+        pinned_again = await self._pinned_again(found, undone)
+        await send_update(engine, found, pinned_again, self._login(found), may_rerun=True, tasks=tasks)
         return False
 
     async def _canary_error(self, desired: Desired, spec: JsonObject, recreates: bool) -> str:
@@ -859,7 +896,7 @@ class ServiceActuator:
         _, engine = self._ready()
         found = await self._find(engine, self._workload)
         tasks = await engine.tasks({"service": [found.id]}) if found else ()
-        if found is None:
+        if found is None or left_fields.is_scheduled(found.spec):
             return
         await advance(Phase.BEGUN)
         is_stalled = service_undo.is_stalled(found, tasks)
@@ -873,10 +910,12 @@ class ServiceActuator:
             )
             spec = service_undo.undo_spec(found.spec, before, why, stops_first=stops_first, one_by_one=is_stalled)
             with contextlib.suppress(ConflictError):
-                await self._send(found, await self._pinned_again(found, spec), advance)
+                await self._send(found, tasks, await self._pinned_again(found, spec), advance)
         await service_undo.until_restored(engine, found, self._clock)
 
-    async def _apply(self, fingerprint: str, advance: Advance, is_retry: bool = False) -> None:
+    async def _apply(
+        self, fingerprint: str, advance: Advance, is_retry: bool = False, reason: Reason = Reason.OUTDATED
+    ) -> None:
         """Send the complete spec, and retry on version conflicts."""
         workload, engine = self._ready()
         for _ in range(TRIES):
@@ -884,14 +923,16 @@ class ServiceActuator:
             if found is None:
                 return
             try:
-                await self._apply_to(found, fingerprint, advance, is_retry)
+                await self._apply_to(found, fingerprint, advance, is_retry, reason)
             except ConflictError:
                 await self._clock.sleep(0.05 + 0.1 * self._rng.random())
                 continue
             return
         raise UnavailableError(f"service {workload.spec.name} changed {TRIES} times while it was being updated")
 
-    async def _apply_to(self, found: Service, fingerprint: str, advance: Advance, is_retry: bool) -> None:
+    async def _apply_to(
+        self, found: Service, fingerprint: str, advance: Advance, is_retry: bool, reason: Reason
+    ) -> None:
         workload, engine = self._ready()
         await self._remove_canary(engine)
         drained, own = await drained_nodes(engine, found), self._own(found)
@@ -903,7 +944,7 @@ class ServiceActuator:
         await advance(Phase.BEGUN)
         replaces = is_forced or service_spec.replaces_tasks(changed)
         merged = await self._pinned(found, merged, replaces=replaces)
-        await self._send(found, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance)
+        await self._send(found, tasks, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance, reason)
 
     async def _pinned(self, found: Service, spec: JsonObject, *, replaces: bool) -> JsonObject:
         """The spec of an update with its pins. `replaces`: the update creates new tasks anyway.
@@ -914,8 +955,12 @@ class ServiceActuator:
         workload, engine = self._ready()
         spec = self.pins.on_update(spec, found.spec, replaces=replaces)
         ahead = with_pins(found.spec, pins_of(spec))
-        if ahead != found.spec and replaces and not workload.spec.restart.once:
-            await engine.update_service(found.id, found.version, ahead, "")
+        if (
+            ahead != found.spec
+            and replaces
+            and not workload.spec.restart.once
+            and await send_update(engine, found, ahead)
+        ):
             raise ConflictError(f"service {found.name} has been pinned")
         return spec
 
@@ -926,16 +971,36 @@ class ServiceActuator:
         labelled = [volume for node in (await engine.nodes() if dropped else ()) for volume in volumes_on(node)]
         return with_pins(earlier, [*pins_of(found.spec), *dropped.intersection(labelled)])
 
-    async def _send(self, found: Service, spec: JsonObject, advance: Advance) -> None:
-        """Update the service, or recreate it if its Mode changes."""
+    async def _send(
+        self,
+        found: Service,
+        tasks: Sequence[Task],
+        spec: JsonObject,
+        advance: Advance,
+        reason: Reason = Reason.OUTDATED,
+    ) -> None:
+        """Update the service, or recreate it if its Mode changes. Only the user's request may run a job again."""
         workload, engine = self._ready()
+        is_repair = reason is Reason.DRIFTED and not workload.is_asked_anew
+        trouble = service_status.counted(workload.spec, found, tasks, (), self._clock.wall_s()).trouble
+        login = replace(self._login(found), is_urgent=trouble.kind is NoteKind.IMAGE_PULL_FAILED)
+        spec = left_fields.unscheduled(spec, found.spec, workload.rendered[FORMAT])
         try:
-            await engine.update_service(found.id, found.version, spec)
+            is_sent = await send_update(engine, found, spec, login, may_rerun=not is_repair, tasks=tasks)
         except RecreateRequiredError:
-            if not workload.owner.owns(found):
-                raise  # Adoption never removes a service.
+            if not self._may_remove(found):
+                raise
             await engine.remove_service(found.id)
             await self._create(returned(spec, nodes_left(spec)), advance)
+            return
+        if is_sent and is_repair and workload.returning_drift:
+            undone = stack_service.field_views(stack_service.differences(found.spec, spec, {}))
+            generation, now_s = workload.owner.generation, self._clock.monotonic_s()
+            workload.returning_drift.repaired(workload.spec.key, generation, undone, now_s)
+
+    def _may_remove(self, found: Service) -> bool:
+        """Adoption never removes a service."""
+        return self._workload.owner.owns(found)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         """Take over a service. An inherited service only gets new labels; any other gets the spec."""
@@ -946,7 +1011,7 @@ class ServiceActuator:
             return
         await advance(Phase.BEGUN)
         spec = taken_over(found, workload.rendered, workload.owner.uid, desired.fingerprint)
-        await engine.update_service(found.id, found.version, with_login(spec, workload.login))
+        await send_update(engine, found, spec, self._login(found), may_rerun=True)
 
     async def remove(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         workload = self._workload
@@ -988,6 +1053,13 @@ async def _with_live_image(
         if id or is_of_tag(live, spec.image)
         else record
     )
+
+
+def released_fields(document: SpecDocument, record: Record, spec: WorkloadSpec) -> frozenset[LeftField]:
+    """The fields that have changed since the last revision that was fully rolled out."""
+    since = takewhile(lambda one: one.generation >= record.settled and not one.removed, document.history)
+    earlier = [one for revision in readable(list(since)) if isinstance(one := spec_of(revision.spec), WorkloadSpec)]
+    return left_fields.released_fields(spec, earlier, has_new_build=record.settled_image not in ("", record.image))
 
 
 def _grace_before(document: SpecDocument) -> float | None:

@@ -16,29 +16,29 @@ from skep.controller.image_digests import FindAlias, is_awaited, is_due, pinned
 from skep.controller.repository import SpecCatalog
 from skep.controller.service_status import TaskCounts
 from skep.controller.services import (
-    LOGIN_LABEL,
     SLOT,
     MarkOfLogin,
     Prepared,
     ServiceActuator,
     Workload,
     drained_nodes,
-    is_renewed,
     look_up_names,
+    released_fields,
     service_named,
 )
 from skep.controller.stacks.history import stack_of
 from skep.model.dataclass import dataclass
-from skep.model.engine import PinnedImage, Service, Task
-from skep.model.errors import NotReadyError, RecreateRequiredError
+from skep.model.engine import PinnedImage, Service
+from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, same_image
 from skep.model.json import JsonObject, object_at
 from skep.model.plan import ActionKind, NoteKind, Reason
-from skep.model.service_drain import halts_on_failure, is_updating, leaving, nodes_left
+from skep.model.service_drain import halts_on_failure, is_updating, leaving
+from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Desired, Entry, Health, Member, Observed, Phase, Record
-from skep.planner import service_spec, stack_service
+from skep.planner import left_fields, service_spec, stack_service
 from skep.planner.members import PROVEN_S
 from skep.planner.messages import DEPLOYED_ELSEWHERE
 from skep.planner.service_spec import (
@@ -58,9 +58,6 @@ from skep.ports import Advance, Clock, Engine, Secrets
 from skep.store.documents import SpecDocument
 
 # --- Images and logins
-
-CLIENT_LOGIN_LABEL = "skep.client-login"
-"""On the service: a keyed hash of the last login that a client sent for it."""
 
 
 class ClientLogins:
@@ -218,6 +215,7 @@ class StackServices:
             workload,
             rendered={} if missing else {FORMAT: stack_service.with_ids(service, names)},
             login=self._hash(await self.mark_of_login(image.reference)),
+            released=released_fields(document, record, spec),
         )
         once = spec.restart.once
         progress_s = 0.0 if once else stack_service.progress_deadline_s(spec)
@@ -326,8 +324,7 @@ class StackServiceActuator(ServiceActuator):
         if found.update_state in service_status.UNDONE and not interrupted and not is_restored:
             detail = member.detail or found.update_message
             member = replace(member, health=Health.UNHEALTHY, rolled_back=True, detail=detail)
-        is_urgent = counts.trouble.kind is NoteKind.IMAGE_PULL_FAILED
-        repairs = {INTERRUPTED: interrupted, MOVED: counts.stranded, RENEWED: self._renews(found, tasks, is_urgent)}
+        repairs = {INTERRUPTED: interrupted, MOVED: counts.stranded, RENEWED: self._wants_renewal(found, tasks, counts)}
         drift = (*_names(changed), *(repair for repair, is_needed in repairs.items() if is_needed))
         return Observed((self._identified(replace(member, drift=drift), found),))
 
@@ -365,7 +362,8 @@ class StackServiceActuator(ServiceActuator):
         """Once a spec has been sent, fields that an engine may have dropped are not drift, even after its upgrade."""
         deploy, was_sent = self._deploy, found.labels.get(FINGERPRINT_LABEL) == fingerprint
         api_version = stack_service.OLDEST_API if was_sent else deploy.api_version
-        return stack_service.differences(found.spec, deploy.spec, deploy.networks, api_version)
+        desired = left_fields.with_left(deploy.spec, found.spec, self._workload.left(found, fingerprint))
+        return stack_service.differences(found.spec, desired, deploy.networks, api_version)
 
     def _is_deployed_elsewhere(self, found: Service, changed: Sequence[Difference]) -> bool:
         """Whether another tool has replaced this generation's spec.
@@ -386,43 +384,39 @@ class StackServiceActuator(ServiceActuator):
         until = f"you deploy stack {stack} {'with --prune' if self._deploy.orphaned else 'again'}"
         return f"the service was {verb} outside skep{fields}; skep leaves it alone until {until}"
 
-    def _logins(self) -> dict[str, str]:
-        """The hashes of the known logins, by label."""
+    def _login(self, found: Service | None) -> Login:
+        """The client's login or this host's if it has changed, otherwise the stored one."""
         hashes = {LOGIN_LABEL: self._workload.login, CLIENT_LOGIN_LABEL: self._deploy.client_login_hash}
-        return {label: value for label, value in hashes.items() if value}
+        marks = {label: value for label, value in hashes.items() if value}
+        changed = [label for label, value in marks.items() if found is None or found.labels.get(label) != value]
+        is_stored = found is not None and not changed
+        return Login(self._deploy.client_login if CLIENT_LOGIN_LABEL in changed else "" if is_stored else None, marks)
 
-    def _renews(self, found: Service, tasks: Sequence[Task], is_urgent: bool) -> bool:
-        """Whether to send a newer login by itself. Swarm would run completed replicas again."""
-        has_completed = self._workload.spec.restart.may_complete and service_status.has_completed(tasks)
-        return (is_urgent or not has_completed) and any(
-            is_renewed(found, tasks, value, asked=is_urgent, label=label) for label, value in self._logins().items()
-        )
+    def _may_remove(self, found: Service) -> bool:
+        return self._deploy.claimed or super()._may_remove(found)
 
-    def _newest_login(self, found: Service) -> str | None:
-        """The `login` for an update: the client's or this host's if it has changed, otherwise the stored one."""
-        changed = [label for label, value in self._logins().items() if found.labels.get(label) != value]
-        return self._deploy.client_login if CLIENT_LOGIN_LABEL in changed else None if changed else ""
-
-    def _labelled(self, fingerprint: str, logins: Mapping[str, str]) -> JsonObject:
+    def _labelled(self, fingerprint: str) -> JsonObject:
         workload, _ = self._ready()
         spec, owner = workload.rendered[FORMAT], workload.owner
         own = {CONTROLLER_LABEL: owner.controller, WORKLOAD_LABEL: workload.spec.name, UID_LABEL: owner.uid}
         own |= time_label(workload.spec_ms)
-        return {**spec, "Labels": {**object_at(spec, "Labels"), **own, FINGERPRINT_LABEL: fingerprint, **logins}}
+        return {**spec, "Labels": {**object_at(spec, "Labels"), **own, FINGERPRINT_LABEL: fingerprint}}
 
     async def create(self, desired: Desired, entry: Entry, advance: Advance) -> None:
         if self._deploy.orphaned:
             raise NotReadyError(ORPHAN_REMOVED)
-        await self._create(self._labelled(desired.fingerprint, self._logins()), advance, self._deploy.client_login)
+        await self._create(self._labelled(desired.fingerprint), advance)
 
     async def adopt(self, desired: Desired, member: Member, advance: Advance) -> None:
         await self._apply(desired.fingerprint, advance)
 
     async def update(self, desired: Desired, member: Member, entry: Entry, advance: Advance) -> None:
         is_retry = MOVED in member.drift or (bool(member.failed) and entry.reason is Reason.OUTDATED)
-        await self._apply(desired.fingerprint, advance, is_retry)
+        await self._apply(desired.fingerprint, advance, is_retry, entry.reason)
 
-    async def _apply_to(self, found: Service, fingerprint: str, advance: Advance, is_retry: bool) -> None:
+    async def _apply_to(
+        self, found: Service, fingerprint: str, advance: Advance, is_retry: bool, reason: Reason
+    ) -> None:
         workload, engine = self._ready()
         live = self._own(found)
         changed = self._differences(live, fingerprint)
@@ -432,24 +426,12 @@ class StackServiceActuator(ServiceActuator):
         replaces = is_job(live.spec) or any(one.replaces_tasks for one in changed)
         is_stuck = found.update_state == "paused" and service_undo.is_mixed(found, tasks)
         force = (is_retry or is_stuck) and not replaces
-        trouble = service_status.counted(workload.spec, found, tasks, (), self._clock.wall_s()).trouble
-        # Together with a new placement, a new login would replace the tasks.
-        is_in_place = not any(one.is_placement for one in changed) and not nodes_left(found.spec)
-        is_urgent = trouble.kind is NoteKind.IMAGE_PULL_FAILED
-        renews = replaces or force or is_urgent or (is_in_place and self._renews(found, tasks, is_urgent=False))
-        logins = {label: found.labels[label] for label in (LOGIN_LABEL, CLIENT_LOGIN_LABEL) if label in found.labels}
-        desired = self._labelled(fingerprint, logins | self._logins() if renews else logins)
+        desired = left_fields.with_left(self._labelled(fingerprint), live.spec, workload.left(live, fingerprint))
         spec = stack_service.update_spec(live.spec, desired, changed, force=force)
         await advance(Phase.BEGUN)
         spec = await self._pinned(found, spec, replaces=replaces or force)
         spec = leaving(spec, await drained_nodes(engine, found), halt=halts_on_failure(found.spec))
-        try:
-            await engine.update_service(found.id, found.version, spec, self._newest_login(found) if renews else "")
-        except RecreateRequiredError:
-            if not (self._deploy.claimed or workload.owner.owns(found)):
-                raise  # Adoption never removes a service.
-            await engine.remove_service(found.id)
-            await self._create(self._labelled(fingerprint, self._logins()), advance, self._deploy.client_login)
+        await self._send(found, tasks, spec, advance, reason)
 
 
 def _names(changed: Sequence[Difference]) -> list[str]:

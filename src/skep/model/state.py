@@ -82,6 +82,7 @@ class Member:
     unreached: a manager that may have formed its Swarm, but whose engine skep cannot ask. It is not replaced.
     recovered: `detail` is an earlier task's error, from which no replica suffers any longer.
     moves_to: the other group that now lists this host, if any.
+    finished: all replicas of a service have completed, and no scheduler starts it again.
     spec_ms: the time of the spec that created or last updated it, or 0 (model/spec_time.py).
     """
 
@@ -114,6 +115,7 @@ class Member:
     unreached: bool = False
     recovered: bool = False
     moves_to: str = ""
+    finished: bool = False
     spec_ms: int = 0
 
     @property
@@ -149,6 +151,7 @@ class Observed:
     awaited: listed hosts that another group has to hand over first, each with that group.
     logins_failed: a message if skep cannot log in to hosts whose nodes are healthy.
     promoted_by_hand: the hosts of a workers' group whose nodes are managers, if any.
+    drifted: the reason and message if a service has an outside change that skep leaves, or that keeps returning.
     """
 
     members: tuple[Member, ...] = ()
@@ -165,6 +168,7 @@ class Observed:
     awaited: tuple[tuple[str, str], ...] = ()
     logins_failed: str = ""
     promoted_by_hand: str = ""
+    drifted: tuple[str, str] | None = None
 
     @property
     def complete(self) -> bool:

@@ -165,6 +165,8 @@ def conditions(
         stated.append(Condition(ConditionType.DRIFTED, True, "PromotedByHand", observed.promoted_by_hand))
     if (volume := desired.volume_trouble) and not any(c.type is volume.type for c in stated):
         stated.append(Condition(volume.type, True, volume.reason, f"{volume.cause}. {volume.advice}"))
+    if observed.drifted:
+        stated.append(Condition(ConditionType.DRIFTED, True, *observed.drifted))
     if desired.undone:
         stated.append(Condition(ConditionType.ROLLED_BACK, True, "RollFailed", desired.undone))
     since = {c.type: (c.status, c.since_s) for c in before}

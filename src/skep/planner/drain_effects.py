@@ -14,6 +14,7 @@ from skep.model.service_drain import (
     nodes_left,
     written_mounts,
 )
+from skep.model.service_update import disturbs_others
 from skep.model.views import DrainEffectView
 from skep.planner.constraints import is_open
 from skep.planner.scheduler import Scheduler, number_at
@@ -25,11 +26,14 @@ def drain_effects(
     """Return the effects, sorted by service. Nothing runs on a node that is down."""
     up = {n.id for n in nodes if n.state != "down"}
     running: defaultdict[str, list[Task]] = defaultdict(list)
+    own: defaultdict[str, list[Task]] = defaultdict(list)
     for task in tasks:
+        own[task.service_id].append(task)
         if task.runs and task.node_id in up:
             running[task.service_id].append(task)
     scheduler = Scheduler([n for n in nodes if n.id != node.id and is_open(n)], services, tasks, "other ")
-    effects = (_effect(node, s, running[s.id], scheduler) for s in sorted(services, key=lambda s: s.name))
+    ordered = sorted(services, key=lambda s: s.name)
+    effects = (_effect(node, s, running[s.id], scheduler, disturbs_others(s, own[s.id], node.id)) for s in ordered)
     return tuple(effect for effect in effects if effect.replicas or effect.needs_force)
 
 
@@ -38,7 +42,10 @@ def harm(effects: Sequence[DrainEffectView]) -> str:
     return "; ".join(f"{effect.service}: {effect.detail}" for effect in effects if effect.needs_force)
 
 
-def _effect(node: Node, service: Service, running: Sequence[Task], scheduler: Scheduler) -> DrainEffectView:
+def _effect(
+    node: Node, service: Service, running: Sequence[Task], scheduler: Scheduler, stays: bool
+) -> DrainEffectView:
+    """`stays`: no update may move the service's replicas, so they stay until the drain stops them."""
     here = sum(task.node_id == node.id for task in running)
     volumes = tuple(written_mounts(service)) if here else ()
     stop = DrainEffectView(service.name, here, len(running), "stop", "", needs_force=bool(here), volumes=volumes)
@@ -53,16 +60,16 @@ def _effect(node: Node, service: Service, running: Sequence[Task], scheduler: Sc
     leaving = {node.id, *nodes_left(service.spec)}
     if obstacle := scheduler.place(service, {t.slot for t in running if t.node_id in leaving}):
         return replace(stop, detail=obstacle, needs_force=True)
-    effect, detail, needs_force = _replacement(service, here, len(running))
+    effect, detail, needs_force = _replacement(service, here, len(running), stays)
     return replace(stop, effect=effect, detail=detail, needs_force=needs_force and bool(here))
 
 
-def _replacement(service: Service, here: int, running: int) -> tuple[str, str, bool]:
+def _replacement(service: Service, here: int, running: int, stays: bool) -> tuple[str, str, bool]:
     """Return how replicas that fit elsewhere get there: the effect, its description, and whether it needs --force."""
-    paced = is_moved(service, here)
+    paced = is_moved(service, here) and not stays
     if paced and not is_settled(service) and not is_updating(service):
         return "replace", "its last rollout is unfinished, so its replicas here would stop at once", True
-    if may_go_first(service):
+    if paced and may_go_first(service):
         return "move", "each replica stops after its replacement has started", False
     if here == running and not paced:
         return "replace", "it would be down until a replacement has started", True

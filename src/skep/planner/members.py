@@ -408,6 +408,8 @@ def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> 
     Completions belong to one template. They are stored because the container may be removed or its engine lost. A hold
     keeps them: a temporary refusal changes the fingerprint, though not the template.
     """
+    if desired.in_place:
+        return _record_service_completion(desired, observed, ledger)
     if not (desired.once or desired.may_complete):
         return replace(ledger, completed=(), completed_of="")
     if desired.hold and ledger.completed_of not in ("", desired.fingerprint):
@@ -425,12 +427,25 @@ def record_completions(desired: Desired, observed: Observed, ledger: Ledger) -> 
     return replace(ledger, completed=tuple(slots), completed_of=desired.fingerprint)
 
 
+def _record_service_completion(desired: Desired, observed: Observed, ledger: Ledger) -> Ledger:
+    """A service completes as a whole. One that is no job is supervised again once it runs with the same spec."""
+    if not observed.complete or (observed.members and not desired.fingerprint):
+        return ledger
+    for member in (m for m in observed.members if is_current(desired, m) and not m.foreign):
+        is_known = bool(ledger.completed) and ledger.completed_of == desired.fingerprint
+        is_restarted = member.running and not (desired.once or observed.drifted)
+        if member.finished or (is_known and not is_restarted):
+            return replace(ledger, completed=(member.slot or "",), completed_of=desired.fingerprint)
+    return replace(ledger, completed=(), completed_of="")
+
+
 def remaining(desired: Desired, observed: Observed, ledger: Ledger) -> Desired:
     """Subtract a job's completed slots from the desired state.
 
     A slot with a live container is not done: the list may be stale, and a second run after a lost engine may finish.
     """
-    if not (desired.once or desired.may_complete) or desired.removed or ledger.completed_of != desired.fingerprint:
+    is_counted = (desired.once or desired.may_complete) and not (desired.removed or desired.in_place)
+    if not is_counted or ledger.completed_of != desired.fingerprint:
         return desired
     occupied = {m.slot for m in observed.members if m.life not in ENDED and is_current(desired, m)}
     done = frozenset([slot for slot in ledger.completed if slot not in occupied][: desired.size])

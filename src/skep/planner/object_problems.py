@@ -227,6 +227,9 @@ SIDE_RULES = {
     ),
     "DataLeftBehind": Rule(AT_ONCE, "has started without its data", command="skep volume ls", next=""),
     "NotPinned": Rule(NEVER, "is not pinned to its data", command="skep volume ls", next=""),
+    "DriftReturns": Rule(AT_ONCE, "another tool keeps changing it", next="skep keeps undoing the change"),
+    "Unrepaired": Rule(NEVER, "it has completed, and was changed outside skep", next=""),
+    "ScaledToZero": Rule(NEVER, "another tool has scaled it to 0", next=""),
     "LeftAlone": Rule(AT_ONCE, "unmanaged containers have its name", "Remove or adopt them.", next=""),
     "ImageMissing": Rule(
         AT_ONCE, "an image cannot be copied to its machines", "Provide the image, or correct Images.", next=""
@@ -319,10 +322,10 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
-    for reason in stated.keys() & {"Orphaned", "NotPinned"}:
+    for reason in sorted(stated.keys() & {"Orphaned", "NotPinned", "Unrepaired", "ScaledToZero"}):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
-    if "DataLeftBehind" in stated:
-        yield _problem(facts, "DataLeftBehind", SIDE_RULES["DataLeftBehind"], stated["DataLeftBehind"])
+    for reason in sorted(stated.keys() & {"DataLeftBehind", "DriftReturns"}):
+        yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
     for reason in ("RollFailed", "RemovedElsewhere", "LeftAlone", "ImageMissing", "PromotedByHand", "LoginFailed"):
         if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])

@@ -14,6 +14,7 @@ from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.service_drain import nodes_left, returned
+from skep.model.service_update import LOGIN_LABELS
 from skep.model.spec import WorkloadSpec
 from skep.model.stack import IMAGE_LABEL, StackOrigin
 from skep.model.views import FieldView
@@ -187,7 +188,7 @@ _UNORDERED = frozenset(
 """Lists whose order depends on the Docker client that wrote them."""
 
 _OWN_LABELS = frozenset(
-    f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "login", "client-login", "spec_time")
+    (*LOGIN_LABELS, *(f"skep.{name}" for name in ("controller", "workload", "uid", "fingerprint", "spec_time")))
 )
 
 
@@ -322,7 +323,7 @@ def service_change(
     old, new = ({*map(str, list_at(one, *_PLACEMENT, "Constraints"))} for one in (current, desired))
     moves = any(nodes is None or not all(holds(constraint, node) for node in nodes) for constraint in new - old)
     return ServiceChange(
-        fields=tuple(map(_field_view, significant(changed))),
+        fields=field_views(changed),
         restarts=moves or any(one.replaces_tasks or is_job(desired) for one in changed),
         recreates=mode_of(current) != mode_of(desired),
     )
@@ -332,6 +333,11 @@ def significant(changed: Sequence[Difference]) -> Sequence[Difference]:
     """The differences to show: a new image implies its label and its platforms."""
     implied = (f"Labels.{IMAGE_LABEL}", "Placement.Platforms") if any(one.name == "Image" for one in changed) else ()
     return [one for one in changed if one.name not in implied]
+
+
+def field_views(changed: Sequence[Difference]) -> tuple[FieldView, ...]:
+    """The differences as a plan shows them."""
+    return tuple(map(_field_view, significant(changed)))
 
 
 def _field_view(one: Difference) -> FieldView:

@@ -1,0 +1,146 @@
+"""Decides what an update of a Swarm service may carry, so that it restarts no task and runs no job by accident.
+
+The rules follow SwarmKit's IsTaskDirty. The registry login is part of a task's template, but the API does not show it:
+
+- A new login alone replaces every task that does not run, such as a completed one.
+- A new placement alone replaces only the tasks whose nodes it excludes.
+- A task that differs in both is replaced, even if they changed months apart.
+- A service in a job mode runs again after any update.
+
+`skep.service_updates` sends the result.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import field
+
+from skep.model.dataclass import dataclass
+from skep.model.engine import Service, Task
+from skep.model.json import Json, JsonObject, object_at, value_at
+from skep.model.service_drain import is_updating, nodes_left
+
+LOGIN_LABEL = "skep.login"
+"""On the service: a keyed hash of this host's login, as last sent."""
+
+CLIENT_LOGIN_LABEL = "skep.client-login"
+"""On the service: a keyed hash of the last login that a client sent for it."""
+
+RENEWED_LABEL = "skep.login-after"
+"""On the service: the creation time of the newest task with an earlier login, by the Swarm's clock."""
+
+LOGIN_LABELS = (LOGIN_LABEL, CLIENT_LOGIN_LABEL, RENEWED_LABEL)
+
+_ENGINE_DEFAULTS = {"Runtime": "container", "Isolation": "default", "Mode": "vip"}
+
+
+@dataclass(frozen=True, slots=True)
+class Login:
+    """The newest login for a service's image.
+
+    value: a value of X-Registry-Auth, None for this host's login, or "" for the one that the Swarm has stored.
+    marks: the labels that identify it.
+    is_urgent: a pull has failed, so sending it is worth a restart.
+    """
+
+    value: str | None = field(default="", repr=False)
+    marks: Mapping[str, str] = field(default_factory=dict)
+    is_urgent: bool = False
+
+    def is_new_to(self, service: Service) -> bool:
+        return any(service.labels.get(label) != mark for label, mark in self.marks.items())
+
+
+STORED_LOGIN = Login()
+
+
+@dataclass(frozen=True, slots=True)
+class Update:
+    """An update to send. `login` is as in `Login.value`."""
+
+    spec: JsonObject = field(repr=False)
+    login: str | None = field(repr=False)
+
+
+def guarded(live: Service, tasks: Sequence[Task], spec: JsonObject, login: Login, *, may_rerun: bool) -> Update | None:
+    """The update that gives `live` this spec, or None if that could run a job again and `may_rerun` is not set."""
+    is_job, is_moved = live.job_iteration is not None, _differ(live.spec, spec, "TaskTemplate", "Placement")
+    replaces = is_job or replaces_tasks(live.spec, spec)
+    touches_tasks = replaces or is_moved or _differ(live.spec, spec, "Mode")
+    if not may_rerun and touches_tasks and (is_job or has_completed(live, tasks)):
+        return None
+    labels = {name: value for name, value in object_at(spec, "Labels").items() if name not in LOGIN_LABELS}
+    labels |= {name: live.labels[name] for name in LOGIN_LABELS if name in live.labels}
+    if not replaces and not (wants_renewal(live, tasks, login) and (login.is_urgent or not is_moved)):
+        return Update({**spec, "Labels": labels}, "")
+    if tasks and login.is_new_to(live):
+        labels[RENEWED_LABEL] = repr(max(task.created_s for task in tasks))
+    return Update({**spec, "Labels": {**labels, **login.marks}}, login.value)
+
+
+def wants_renewal(service: Service, tasks: Sequence[Task], login: Login) -> bool:
+    """Whether to send a newer login by itself: if that replaces no task now or later, or else after a failed pull.
+
+    A task that may complete would run again afterwards, and the end of a drain changes the placement again.
+    """
+    if not login.is_new_to(service) or is_updating(service) or has_completed(service, tasks):
+        return False
+    is_current = all((t.template, t.placement) == (service.template, service.placement) for t in tasks if t.runs)
+    return login.is_urgent or (is_current and not _may_complete(service) and not nodes_left(service.spec))
+
+
+def may_disturb(service: Service, node: str) -> bool:
+    """Whether `disturbs_others` depends on the tasks. A move that has begun goes on."""
+    return node not in nodes_left(service.spec) and (RENEWED_LABEL in service.labels or _may_complete(service))
+
+
+def disturbs_others(service: Service, tasks: Sequence[Task], node: str) -> bool:
+    """Whether keeping the service off a node would replace a replica elsewhere, or run a completed one again."""
+    last = last_tasks(service, tasks) if may_disturb(service, node) else ()
+    if _may_complete(service) and any(task.state == "complete" and task.node_id == node for task in last):
+        return True
+    return any(task.node_id != node for task in with_earlier_login(service, last))
+
+
+def with_earlier_login(service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+    """The tasks from before the service's last new login. Any change of placement replaces them."""
+    with suppress(KeyError, ValueError):
+        renewed_s = float(service.labels[RENEWED_LABEL])
+        return [task for task in tasks if task.created_s <= renewed_s]
+    return ()
+
+
+def has_completed(service: Service, tasks: Sequence[Task]) -> bool:
+    """Whether all replicas have exited with code 0, and stay stopped."""
+    last = last_tasks(service, tasks) if _may_complete(service) else ()
+    return bool(last) and all(task.state == "complete" for task in last)
+
+
+def _may_complete(service: Service) -> bool:
+    condition = value_at(service.spec, "TaskTemplate", "RestartPolicy", "Condition")
+    return condition in ("none", "on-failure") or service.job_iteration is not None
+
+
+def last_tasks(service: Service, tasks: Sequence[Task]) -> Sequence[Task]:
+    """The newest task of each replica of the current run, except for replicas that were scaled away."""
+    is_global = any(mode.startswith("Global") for mode in object_at(service.spec, "Mode"))
+    run = sorted((t for t in tasks if t.job_iteration == service.job_iteration), key=lambda t: t.created_s)
+    last = {task.node_id if is_global else task.slot: task for task in run}
+    return [task for task in last.values() if task.desired_state != "remove"]
+
+
+def replaces_tasks(live: JsonObject, spec: JsonObject) -> bool:
+    """Whether the Swarm replaces all tasks for this change, wherever they run."""
+    old, new = ({**object_at(one, "TaskTemplate"), "Placement": None} for one in (live, spec))
+    return _meaning(old) != _meaning(new) or _differ(live, spec, "EndpointSpec")
+
+
+def _differ(live: JsonObject, spec: JsonObject, *path: str) -> bool:
+    return _meaning(value_at(live, *path)) != _meaning(value_at(spec, *path))
+
+
+def _meaning(value: Json) -> Json:
+    """The value without the empty parts and defaults that the engine drops or adds."""
+    if isinstance(value, Mapping):
+        parts = {name: _meaning(part) for name, part in value.items() if part != _ENGINE_DEFAULTS.get(name)}
+        return {name: part for name, part in parts.items() if part} or None
+    return [_meaning(item) for item in value] if isinstance(value, list | tuple) else value
