@@ -150,6 +150,16 @@ def test_a_dead_manager_is_demoted_before_it_is_removed(role: str, commands: lis
 # --- One cause, one problem
 
 
+def test_a_swarm_whose_manager_is_being_restarted_is_not_to_be_recovered() -> None:
+    facts = replace(node("down", Life.STOPPED, role="manager", group="managers"), error="no space left")
+    stopped = node_problem(facts)
+    assert stopped is not None
+    outage = ClusterSummary("prod", "swarm", stale=True, error="no quorum. If they are gone: skep recover prod")
+    [problem] = Causes([outage], [Incident(facts.node, stopped)], [], NOW_S).problems()
+    assert (problem.error, problem.command) == ("no space left", "skep group describe managers")
+    assert "recover" not in problem.advice
+
+
 def symptom(reason: str, *origins: str, **fields: Any) -> Symptom:
     facts = ObjectFacts(view(reason, **fields), shortfalls=tuple(Shortfall("web.1", "", one) for one in origins))
     return Symptom(facts.view.kind, facts.view.name, "prod", object_problems(facts)[0], facts.shortfalls)

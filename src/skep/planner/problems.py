@@ -374,10 +374,13 @@ def _recovering(problem: ProblemView, repair: ProblemView | None, step: Step) ->
 def _including(problem: ProblemView, parts: Sequence[ProblemView]) -> ProblemView:
     """Add the problems of nodes to the problem that covers them. Restarting a manager needs no quorum."""
     restart = next((p for p in parts if p.reason == "MachineStopped" and problem.kind == "cluster"), problem)
+    if restart is not problem:
+        advice = "If a machine does not start, fix its error."
+        problem = replace(problem, advice=advice, command=restart.command, error=restart.error or problem.error)
     return replace(
         problem,
         cause=f"{problem.cause} (failed: {listing(sorted(p.name for p in parts))})",
-        next=problem.next if restart is problem else f"{restart.name}: {restart.next}",
+        next=f"{restart.name}: {restart.next}" if restart in parts else problem.next,
         next_at_s=restart.next_at_s,
         services=tuple(sorted({name for p in (problem, *parts) for name in p.services})),
         nodes=tuple(sorted(p.subject for p in parts)),
