@@ -110,7 +110,7 @@ def file_instances(settings: Settings) -> Path:
 
 @dataclass(frozen=True, slots=True)
 class StoreAccess:
-    """A control plane's store. `host` and `fence` are set if other servers share it."""
+    """A control plane's store. `fence` is set if other servers share it, and `host` if they may have machines."""
 
     store: Store
     secrets: StoredSecrets

@@ -24,23 +24,26 @@ from skep.api.routes import create_api
 from skep.api.server import ApiServer
 from skep.api.tls import Certificates, ServerFiles, TlsServer
 from skep.api.web_server import WebServer
-from skep.assembly import StoreAccess, assemble, check_host, docker_instances, engines_of, file_instances
+from skep.assembly import HostEngine, StoreAccess, assemble, check_host, docker_instances, engines_of, file_instances
 from skep.clock import SystemClock
 from skep.controller.engines import StaticClusters, kind_of
+from skep.controller.repository import SpecCatalog
+from skep.controller.running_owners import refuse_running_owners
 from skep.docker.engine import DockerEngines
 from skep.docker.node_image import NodeImages
 from skep.logs import Line, configure, log
 from skep.model.engine import ClusterKind, StaticCluster
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.hosts import HostRecord
+from skep.model.leadership import Home, Host
 from skep.model.stack import NAMESPACE_LABEL
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
 from skep.plugins.file import FileInstances
-from skep.ports import Engine, Engines, no_fence
+from skep.ports import Engine, Engines, Store, no_fence
 from skep.settings import Settings
-from skep.store.documents import SERVERS_PATH, decode, host_path, require_open
+from skep.store.documents import HOMES_PATH, SERVERS_PATH, decode, host_path, require_open
 from skep.store.sqlite import SqliteStore
-from skep.store.state_dir import KEY_FILE, StoredSecrets
+from skep.store.state_dir import KEY_FILE, StoredSecrets, host_id
 from skep.stores import close_local_store, lock_state_dir, open_sqlite
 
 DISPLACED_LOOK_S = 1.0
@@ -73,7 +76,7 @@ def _raise_open_files_limit() -> None:
 def tear_down(settings: Settings) -> tuple[str, ...]:
     """Removes the controller's workloads, machines, networks, volumes and documents. Returns their descriptions.
 
-    Raises RefusedError while a server holds the state directory or leads, because it would recreate them.
+    Raises RefusedError while a server holds the state directory, leads, or manages any of them from another store.
     """
     configure("warning", settings.log_format)
     return asyncio.run(_tear_down(settings))
@@ -130,7 +133,7 @@ async def _serve_alone(
         await store.delete(SERVERS_PATH)
     host = await check_host(settings)
     secrets = await StoredSecrets.of(store, settings.state_dir / KEY_FILE)
-    daemon = assemble(settings, stack, host, StoreAccess(store, secrets))
+    daemon = assemble(settings, stack, host, StoreAccess(store, secrets, await _host_among_homes(settings, store)))
     log.info("serving", version=__version__, controller=settings.controller, socket=str(settings.socket))
     async with asyncio.TaskGroup() as group:
         core = group.create_task(daemon.run(f"{settings.controller} {os.getpid()}"), name="core")
@@ -148,6 +151,13 @@ async def _serve_alone(
     if is_displaced and await store.recreate_file():
         log.warning("recreated the state directory", state_dir=str(settings.state_dir))
     return is_displaced
+
+
+async def _host_among_homes(settings: Settings, store: Store) -> Host | None:
+    """This server's host, if the store is a copy with groups that live on another one. Those groups are held."""
+    homes = {decode(Home, stored.value).host.id for stored in await store.list(HOMES_PATH)}
+    host = Host(host_id(settings.state_dir), settings.server_name) if homes else None
+    return host if host and homes != {host.id} else None
 
 
 async def _serve_shared(
@@ -253,12 +263,13 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
         await require_open(store)
         engines = engines_of(settings, fence)
         stack.push_async_callback(engines.close)
+        host, clock = await _host_with_machines(settings), SystemClock()
+        await _refuse_other_servers(settings, store, engines, host)
         workloads = await remove_workloads(settings.clusters, engines, settings.controller)
-        clock = SystemClock()
         static = StaticClusters(settings.clusters, engines, clock, lambda name: None)
         objects = await remove_all_objects(store, static, engines, clock)
         files = await FileInstances(file_instances(settings)).remove_everything()
-        removed = (*workloads, *objects, *await _remove_machines(settings, engines), *files)
+        removed = (*workloads, *objects, *await _remove_machines(settings, engines, host), *files)
         hosts = Counter(decode(HostRecord, stored.value).group for stored in await store.list(host_path()))
         await write_all(store, dict.fromkeys(await documents_of(store)))
     return (
@@ -267,13 +278,25 @@ async def _tear_down(settings: Settings) -> tuple[str, ...]:
     )
 
 
-async def _remove_machines(settings: Settings, engines: DockerEngines) -> tuple[str, ...]:
-    """Does nothing if this host cannot have machines."""
+async def _host_with_machines(settings: Settings) -> HostEngine | None:
+    """None if this host cannot have machines. Raises RefusedError if another server manages them."""
     try:
         host = await check_host(settings)
     except NotFoundError:
-        return ()
-    if host.error:
+        return None
+    return None if host.error else host
+
+
+async def _refuse_other_servers(settings: Settings, store: Store, engines: Engines, host: HostEngine | None) -> None:
+    endpoints = [endpoint for cluster in settings.clusters for endpoint in cluster.endpoints]
+    reached = [engines.engine(one) for one in dict.fromkeys([*endpoints, *([host.endpoint] if host else [])])]
+    await asyncio.gather(*map(_kind, reached))
+    own = {uid for document in await SpecCatalog(store, history=0).list() for uid in (document.uid, *document.lives)}
+    await refuse_running_owners(reached, settings.controller, own, SystemClock())
+
+
+async def _remove_machines(settings: Settings, engines: DockerEngines, host: HostEngine | None) -> tuple[str, ...]:
+    if host is None:
         return ()
     images = NodeImages(engines.engine(host.endpoint), settings.pull_timeout_s)
     return await docker_instances(settings, host, engines, images).remove_everything()

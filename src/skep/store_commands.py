@@ -151,12 +151,16 @@ async def _copy_store(source: Settings, target: Settings, home: Path, force: boo
         destination = await _held(target, stack, "skep store copy")
         if is_from_file and (home / KEY_FILE).exists():
             await StoredSecrets.of(origin.store, home / KEY_FILE)
-        host = _host(source, home) if is_from_file and is_shared else None
+        host = _host(source, home) if is_from_file and (is_shared or _has_groups(await _read(source))) else None
         documents = await copy.move(
             origin, destination, lambda paths: homes_of_copied_groups(paths, host) if host else {}, force=force
         )
     homes = _groups_by_home(documents, source.server_name if is_from_file else "")
     return Moved(origin.name, destination.name, copy.count_specs(documents), len(documents), is_shared, homes)
+
+
+def _has_groups(documents: copy.Documents) -> bool:
+    return any(path.startswith(f"spec/{Kind.GROUP}/") for path in documents)
 
 
 def _groups_by_home(documents: copy.Documents, single_server: str) -> dict[str, list[str]]:

@@ -3,10 +3,11 @@
 import pytest
 
 from skep.controller.engines import StaticClusters
+from skep.controller.running_owners import refuse_running_owners
 from skep.controller.stacks.cluster import remove_all_objects
 from skep.daemon import remove_workloads
 from skep.model.engine import StaticCluster
-from skep.model.errors import UnavailableError
+from skep.model.errors import RefusedError, UnavailableError
 from tests.sim.controller import Simulation, simulation, workload
 from tests.sim.loop import run
 from tests.sim.stack_files import request, service, shop, with_config
@@ -43,6 +44,20 @@ def test_containers_and_services_of_this_controller_go_and_nothing_else() -> Non
         assert left == ["other", "machine"]
         assert await sim.world.engines.engine(sim.static[1].endpoints[0]).services() == []
         assert await remove_workloads(sim.static, sim.world.engines, "skep") == ()
+
+    run(main)
+
+
+@pytest.mark.parametrize(("cluster", "name"), [(0, "web"), (1, "two")], ids=["engines", "swarm"])
+def test_another_user_is_refused_only_while_the_owner_runs(cluster: int, name: str) -> None:
+    async def main() -> None:
+        sim = await farmed()
+        engines = [sim.world.engines.engine(endpoint) for endpoint in sim.static[cluster].endpoints]
+        async with sim.running():
+            await sim.converged(60)
+            with pytest.raises(RefusedError, match=f"a running server with the controller name skep manages .* {name}"):
+                await refuse_running_owners(engines, "skep", (), sim.clock)
+        await refuse_running_owners(engines, "skep", (), sim.clock)
 
     run(main)
 

@@ -208,11 +208,11 @@ def test_a_copy_to_a_file_names_the_groups_on_one_host(shared: Shared, tmp_path:
         "The machines of groups one, two live on server a.",
         "The machines of group own live on server b.",
         f"Run `skep serve --store {tmp_path}/new/skep.db --state-dir DIR` on that server's host, with its state "
-        "directory as DIR. Otherwise skep creates these machines again.",
+        "directory as DIR. Otherwise these groups are on hold.",
     ]
 
 
-@pytest.mark.parametrize(("target", "advice"), [("new/", "creates these machines again"), (ETCD, "until it has led")])
+@pytest.mark.parametrize(("target", "advice"), [("new/", "are on hold"), (ETCD, "until it has led")])
 def test_a_copy_of_a_file_names_the_server_of_its_groups(
     state: Path, shared: Shared, monkeypatch: pytest.MonkeyPatch, target: str, advice: str
 ) -> None:
@@ -323,10 +323,10 @@ def test_a_restore_needs_no_valid_settings(state: Path, tmp_path: Path) -> None:
 
 
 def test_down_empties_a_shared_store_unless_a_server_leads(shared: Shared, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def no_machines(*arguments: object) -> tuple[str, ...]:
-        return ()
+    async def no_machines(settings: Settings) -> None:
+        return None
 
-    monkeypatch.setattr("skep.daemon._remove_machines", no_machines)
+    monkeypatch.setattr("skep.daemon._host_with_machines", no_machines)
     shared.put(STATE)
     shared.lead()
     assert "is in use by alpha" in refusal("down", "--store", ETCD)

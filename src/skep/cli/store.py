@@ -51,5 +51,5 @@ def _notes(done: Moved) -> list[str]:
     return [
         *notes,
         f"Run `skep serve --store {done.target} --state-dir DIR` on that server's host, with its state directory as "
-        "DIR. Otherwise skep creates these machines again.",
+        "DIR. Otherwise these groups are on hold.",
     ]

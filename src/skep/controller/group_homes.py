@@ -27,7 +27,7 @@ class GroupHomes:
         self._catalog, self._topology = catalog, topology
 
     async def begin(self) -> None:
-        """A single server takes over all groups of a store that was copied from a shared one."""
+        """A single server that is the home of all groups of a copied store needs no homes."""
         for stored in await self._store.list(HOMES_PATH) if self._host is None else ():
             await self._store.delete(stored.key)
 
@@ -43,8 +43,8 @@ class GroupHomes:
         where = f"{name}, in another state directory than the leader's" if is_namesake else name
         return (
             f"group {spec.id} {LIVES_ELSEWHERE} {where}. Run `skep leader take` on that server. It may have a new "
-            f"name: its file host-id begins with {home.host.id[:8]}. If it is gone for good, run "
-            f"`skep group free {spec.id}` and apply the group again"
+            f"name: its file host-id begins with {home.host.id[:8]}. A copy in SQLite must be served with its "
+            f"--state-dir. If it is gone for good, run `skep group free {spec.id}` and apply the group again"
         )
 
     async def of_cluster(self, cluster: str) -> str:

@@ -9,7 +9,7 @@ import apsw
 
 from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
-from skep.store.documents import CLOSED_PATH, refuse_closed
+from skep.store.documents import CLOSED_PATH, HOMES_PATH, refuse_closed
 from skep.store.sqlite import BUSY_TIMEOUT_MS, MIGRATIONS, check_library, copy_database, migrate, put_in_place
 from skep.store.state_dir import HOST_FILE, KEY_DOCUMENT, KEY_FILE, PEERS_DOCUMENT, StateLock
 
@@ -94,6 +94,8 @@ def restore(source: Path, folder: Path, store: Path | None = None, *, force: boo
         draft = store.with_name(f".{store.name}.restored")
         stack.callback(draft.unlink, missing_ok=True)
         specs, files = _unpacked(source, draft)
+        with closing(_opened(draft)) as copy:  # a backup of a shared store: the groups live where it is restored
+            copy.execute("DELETE FROM document WHERE key LIKE ?", (f"{HOMES_PATH}%",))
         write_files(folder, files, overwrite=True)
         if os.geteuid() == 0:
             owner = store.parent.stat()
