@@ -34,6 +34,7 @@ from skep.planner.docker_limits import faults_on
 from skep.ports import ChecksGroupConflicts, ChecksLogicalIds, HoldsAddresses, Joins, LendsHosts, Plugins, can
 from skep.specs.canonical import to_json
 from skep.specs.endpoints import is_address
+from skep.specs.hidden_values import HiddenValues
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, is_unknown, spec_of
 
@@ -517,12 +518,15 @@ class Validator:
             await plugin.check_ids(spec.instance.properties, spec.allocation.logical_ids)
 
     async def _ask(self, parsed: ParsedSpec, path: str, answer: Awaitable[None]) -> list[Fault]:
+        hidden = HiddenValues.of(parsed.spec).named_secret
         try:
-            await answer
+            with hidden.removed_from_errors():
+                await answer
         except NotFoundError as error:
             return [self._placed(parsed, Fault(str(error), f"{path}.Plugin"))]
         except InvalidError as error:
-            return [self._placed(parsed, _below(path, fault)) for fault in error.faults]
+            faults = (Fault(hidden.removed_from(fault.message), fault.path) for fault in error.faults)
+            return [self._placed(parsed, _below(path, fault)) for fault in faults]
         return []
 
     def _placed(self, parsed: ParsedSpec, fault: Fault) -> Fault:

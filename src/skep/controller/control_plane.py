@@ -784,11 +784,13 @@ class ControlPlane:
 
     async def history(self, key: Key, hidden: bool = False) -> tuple[RevisionView, ...]:
         document, record = await self._catalog.require(key), await self._record(key)
-        return history_view(document, record, self._world.secrets.keyed_hash if hidden else None)
+        return history_view(
+            document, record, self._world.secrets.keyed_hash if hidden else None, self._catalog.hidden_values(key)
+        )
 
     async def spec(self, key: Key, hidden: bool = False) -> str:
         spec = (await self._catalog.sound(key)).spec
-        return shown_spec(spec, self._world.secrets.keyed_hash if hidden else None)
+        return shown_spec(spec, self._world.secrets.keyed_hash if hidden else None, self._catalog.hidden_values(key))
 
     async def logs(
         self, name: str, options: LogOptions, cursor: str = "", failed: bool = False

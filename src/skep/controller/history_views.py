@@ -15,24 +15,32 @@ from skep.controller.stacks.history import current_deploy, differs, since_deleti
 from skep.model.spec import Kind, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision
 from skep.model.views import RevisionView
+from skep.specs.hidden_values import NO_VALUES, HiddenValues
 from skep.store.documents import SpecDocument, is_readable, spec_of
 
 
 def history_view(
-    document: SpecDocument, record: Record, hide: Callable[[str], str] | None = None
+    document: SpecDocument, record: Record, hide: Callable[[str], str] | None = None, values: HiddenValues = NO_VALUES
 ) -> tuple[RevisionView, ...]:
-    """Return the kept revisions, newest first. `hide` masks sensitive values with a keyed hash (W48)."""
+    """Return the kept revisions, newest first. `hide` masks sensitive values with a keyed hash (W48).
+
+    Texts that contain one of `values` are sensitive too.
+    """
     history, is_stack = document.history, document.key.kind is Kind.STACK
 
     def view(newer: Revision | None, revision: Revision, before: Revision | None) -> RevisionView:
         result = _deploy_result(document, revision) if is_stack else _rollout_result(document, revision, newer, record)
-        changed = _deploy_changes(before, revision) if is_stack else _changed(before, revision, hidden=hide is not None)
+        changed = (
+            _deploy_changes(before, revision)
+            if is_stack
+            else _changed(before, revision, values, hidden=hide is not None)
+        )
         return RevisionView(
             revision.generation,
             revision.who,
             revision.when_s,
             revision.removed,
-            shown_spec(revision.spec, hide),
+            shown_spec(revision.spec, hide, values),
             "" if revision.why in changed else revision.why,
             changed,
             revision.automatic,
@@ -59,10 +67,10 @@ def _is_restorable(document: SpecDocument, revision: Revision) -> bool:
     return is_other and revision in since_deletion(document)
 
 
-def _changed(before: Revision | None, revision: Revision, *, hidden: bool) -> tuple[str, ...]:
+def _changed(before: Revision | None, revision: Revision, values: HiddenValues, *, hidden: bool) -> tuple[str, ...]:
     if revision.removed or before is None or before.removed:
         return ()
-    return changes(before.spec, revision.spec, hidden=hidden)
+    return changes(before.spec, revision.spec, hidden=hidden, others=values)
 
 
 def _deploy_result(document: SpecDocument, revision: Revision) -> str:

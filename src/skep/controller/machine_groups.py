@@ -57,6 +57,7 @@ from skep.ports import (
     Watchable,
     can,
 )
+from skep.specs.hidden_values import HiddenValues
 from skep.specs.redaction import redacted
 from skep.store.documents import SpecDocument, first_spec, spec_of
 
@@ -693,7 +694,8 @@ class GroupActuator:
         """Let the flavor prepare the spec. Only Swarm flavors are polled, since others may call remote services."""
 
         async def ask() -> InstanceSpec:
-            return await group.flavor.prepare(group.spec.flavor.properties, spec, group.spec.allocation)
+            with HiddenValues.of(group.spec).removed_from_errors():  # a reason to wait is logged at once
+                return await group.flavor.prepare(group.spec.flavor.properties, spec, group.spec.allocation)
 
         if group.place.role is None:
             return await self._memory.prepared(spec.logical_id or "", ask)

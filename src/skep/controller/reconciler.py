@@ -24,6 +24,7 @@ from skep.controller import rounds
 from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
+from skep.controller.outside_texts import hidden_in, observe
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, at_rest
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
 from skep.logs import log
@@ -330,15 +331,16 @@ class Reconciler:
         record = await self._records.read(key)
         if record.ledger.entries or self._actions.running(key) or self._actions.outcomes(key):
             rounds.leave()
-        resolved = await self._backend.resolve(document, record, world)
-        desired, record = resolved.desired, resolved.record
-        if resolved.before_acting:
-            await resolved.before_acting()
-        before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
-        listed = await resolved.actuator.observe(desired)
-        rounds.leave()
-        if resolved.discard_canary and (desired.hold or desired.removed):
-            await resolved.discard_canary()
+        with (hidden := self._catalog.hidden_values(key)).removed_from_errors():
+            resolved = await self._backend.resolve(document, record, world)
+            desired, record = resolved.desired, resolved.record
+            if resolved.before_acting:
+                await resolved.before_acting()
+            before = _ActionSnapshot(self._clock.monotonic_s(), self._actions.running(key), self._actions.outcomes(key))
+            listed = await observe(resolved.actuator, desired, hidden)
+            rounds.leave()
+            if resolved.discard_canary and (desired.hold or desired.removed):
+                await resolved.discard_canary()
         if self._is_idle(resolved, before, listed):
             self._note_unchanged(resolved)
             await self._event_log.flush()
@@ -558,7 +560,8 @@ class Reconciler:
             await self._records.advance(key, entry.request, phase)
 
         async def act() -> None:
-            await _perform(resolved, member, entry, advance)
+            with self._catalog.hidden_values(key).removed_from_errors():
+                await _perform(resolved, member, entry, advance)
 
         self._actions.start(key, entry.request, act)
 
@@ -576,11 +579,13 @@ class Reconciler:
         Temporary holds are ignored, since they only delay the plan. Refusals still apply.
         """
         before = await self._records.glance(document.key)
-        resolved = await self._backend.resolve(document, before, world)
+        hidden = self._catalog.hidden_values(document.key) | hidden_in(document.spec)
+        with hidden.removed_from_errors():
+            resolved = await self._backend.resolve(document, before, world)
         wanted = replace(resolved.desired, hold=resolved.refusal, hold_removal="", drains_max=0)
         is_new = before.observed_generation != document.generation
         desired, ledger = without_pacing(wanted, ledgers.forgive(before.ledger) if is_new else before.ledger)
-        observed = await resolved.actuator.observe(desired)
+        observed = await observe(resolved.actuator, desired, hidden)
         ledger = record_completions(desired, observed, ledger)
         desired = remaining(desired, observed, ledger)
         return desired, observed, make_plan(desired, observed, ledger, self._clock.monotonic_s())

@@ -17,6 +17,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from skep.controller import ledger
+from skep.controller.outside_texts import hidden_in
 from skep.controller.revisions import attribution, kept
 from skep.controller.workload_index import WorkloadIndex
 from skep.logs import log
@@ -32,9 +33,11 @@ from skep.model.errors import (
 )
 from skep.model.spec import Key, Kind
 from skep.model.state import Deploy, Event, Ledger, Phase, Record, Revision
+from skep.model.text_cache import Results, keep
 from skep.planner.restarts import RESTART_CAP_S
 from skep.ports import Clock, Store, Versioned
 from skep.specs.canonical import is_same
+from skep.specs.hidden_values import HiddenValues
 from skep.store.documents import (
     Followed,
     Pause,
@@ -90,6 +93,7 @@ class SpecCatalog:
     def __init__(self, store: Store, history: int) -> None:
         self._store, self._history = store, history
         self._decoded: dict[str, tuple[int, SpecDocument]] = {}
+        self._kept: dict[str, Sequence[Results]] = {}
         self._listings: dict[str, tuple[Sequence[Versioned], tuple[SpecDocument, ...]]] = {}
         self._locks: WeakValueDictionary[Key, asyncio.Lock] = WeakValueDictionary()
         self._index, self._is_only_writer = WorkloadIndex(), False
@@ -162,16 +166,26 @@ class SpecCatalog:
         return document, world
 
     def _document(self, stored: Versioned) -> SpecDocument:
-        """Decoded and indexed once for each version."""
+        """Decoded and indexed once for each version. Its specs stay parsed for as long as it has them."""
         known = self._decoded.get(stored.key)
         if known is None or known[0] != stored.version:
             key = Key.parse(stored.key.removeprefix("spec/"))
             known = self._decoded[stored.key] = (stored.version, decode_spec(key, stored.value))
+            self._kept[stored.key] = tuple(map(keep, _texts_of(known[1])))
             self._index.put(known[1])
         return known[1]
 
+    def hidden_values(self, key: Key) -> HiddenValues:
+        """Return the hidden values of the object's kept revisions, and of its stack's, as they were last read."""
+        _, document = self._decoded.get(spec_path(key), (0, None))
+        if document is None:
+            return HiddenValues()
+        own = hidden_in(*_texts_of(document))
+        return own | self.hidden_values(Key(Kind.STACK, document.owner.stack)) if document.owner else own
+
     def _drop(self, key: Key) -> None:
         self._decoded.pop(spec_path(key), None)
+        self._kept.pop(spec_path(key), None)
         self._index.remove(key)
 
     async def write(
@@ -365,6 +379,12 @@ class SpecCatalog:
             return (revision,)
         followed = await self._followed(before.key)
         return kept((revision, *readable(before.history)), self._history, (followed.settled, followed.begun))
+
+
+def _texts_of(document: SpecDocument) -> set[bytes]:
+    """The specs in a document. They include all that its members still run."""
+    paused = (document.paused.begun, document.paused.settled) if document.paused else ()
+    return {document.spec, *paused, *(revision.spec for revision in document.history)}
 
 
 def require_generation(key: Key, document: SpecDocument | None, wanted: int) -> None:

@@ -12,12 +12,14 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Any, Literal
 
+from skep.controller.outside_texts import hidden_in
 from skep.model.errors import InvalidError, NotFoundError, RefusedError
 from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Condition, ConditionType, Deploy, Desired, Record, Revision
 from skep.model.views import FieldView
 from skep.planner.messages import explain_field
-from skep.specs.canonical import hidden_text, looks_secret, shown_text, stack_summary, to_json
+from skep.specs.canonical import hidden_text, shown_text, stack_summary, to_json
+from skep.specs.hidden_values import NO_VALUES, HiddenValues, looks_secret
 from skep.specs.validation import with_octal_modes
 from skep.store.documents import Pause, SpecDocument, is_readable, spec_of
 
@@ -276,24 +278,32 @@ _LOG_ROTATION = re.compile(r"Logging\.Options\.max-(size|file)")
 """The only driver options whose values are shown. Drivers take credentials under any name."""
 
 
-def changes(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[str, ...]:
+def changes(before: bytes, after: bytes, *, hidden: bool = False, others: HiddenValues = NO_VALUES) -> tuple[str, ...]:
     """Describe each changed field: `Image web:1 -> web:2`."""
-    return tuple(explain_field(field) for field in fields(before, after, hidden=hidden))
+    return tuple(explain_field(field) for field in fields(before, after, hidden=hidden, others=others))
 
 
-def fields(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[FieldView, ...]:
+def fields(
+    before: bytes, after: bytes, *, hidden: bool = False, others: HiddenValues = NO_VALUES
+) -> tuple[FieldView, ...]:
     """Return the changed fields in the new spec's order, then the removed ones. Secret values are omitted.
 
-    `hidden` also omits the values of plugin properties, for the viewer role.
+    `hidden` also omits the values of plugin properties, for the viewer role. `others` are the hidden values of related
+    specs.
     """
     try:
         one, other = spec_of(before), spec_of(after)
     except InvalidError:  # an unreadable stored spec
         return ()
+    values = hidden_in(before, after) | others
+
+    def hides(path: str, *texts: str) -> bool:
+        return bool(hidden and _PLUGIN.match(path)) or is_secret(path, *texts, values=values)
+
     if isinstance(one, StackSpec) and isinstance(other, StackSpec):
-        return tuple(_stack_differences(stack_summary(one), stack_summary(other)))
+        return tuple(_stack_differences(stack_summary(one), stack_summary(other), hides))
     old, new = (json.loads(with_octal_modes(shown_text(spec))) for spec in (one, other))
-    found = tuple(_differences(old, new, "", hidden))
+    found = tuple(_differences(old, new, "", hides))
     if found or not (isinstance(one, WorkloadSpec) and isinstance(other, WorkloadSpec)):
         return found
     if one.env != other.env:
@@ -301,7 +311,9 @@ def fields(before: bytes, after: bytes, *, hidden: bool = False) -> tuple[FieldV
     return (FieldView("Stack", "changed", secret=True),) if one.stack != other.stack else ()
 
 
-def _stack_differences(before: dict[str, Any], after: dict[str, Any]) -> Iterator[FieldView]:
+def _stack_differences(
+    before: dict[str, Any], after: dict[str, Any], hides: Callable[..., bool]
+) -> Iterator[FieldView]:
     """Name the changed fields of services (`web.Image`), the other changed parts (`config shop_site`), and options."""
     for kind in ("service", "network", "config", "secret"):
         old, new = (summary.pop(f"{kind.capitalize()}s", {}) for summary in (before, after))
@@ -309,28 +321,28 @@ def _stack_differences(before: dict[str, Any], after: dict[str, Any]) -> Iterato
             if name not in old or name not in new:
                 yield FieldView(f"{kind} {name}", "added" if name in new else "removed", secret=True)
             elif kind == "service":
-                found = _differences(old[name], new[name], "", hidden=False)
+                found = _differences(old[name], new[name], "", hides)
                 yield from (replace(one, field=f"{name}.{one.field}") for one in found)
             elif old[name] != new[name]:
                 yield FieldView(f"{kind} {name}", "changed", secret=True)
     defaults = {"Prune": False, "RollbackOnFailure": False, "ResolveImage": "always"}
-    yield from _differences(defaults | before, defaults | after, "", hidden=False)
+    yield from _differences(defaults | before, defaults | after, "", hides)
 
 
-def _differences(before: Any, after: Any, path: str, hidden: bool) -> Iterator[FieldView]:
+def _differences(before: Any, after: Any, path: str, hides: Callable[..., bool]) -> Iterator[FieldView]:
     if _is_same(before, after):
         return
     if _is_object(before) and _is_object(after):
         old, new = ({} if value is _NOTHING else value for value in (before, after))
         for name in dict.fromkeys((*new, *old)):
             inner = f"{path}.{name}" if path else name
-            yield from _differences(old.get(name, _NOTHING), new.get(name, _NOTHING), inner, hidden)
+            yield from _differences(old.get(name, _NOTHING), new.get(name, _NOTHING), inner, hides)
         return
     change = "added" if before is _NOTHING else "removed" if after is _NOTHING else "changed"
     old, new = _text(before), _text(after)
     if old == new and change == "changed":  # only the type changed, such as 1 to "1"
         old, new = (json.dumps(value) for value in (before, after))
-    if is_secret(path, old, new) or (hidden and _PLUGIN.match(path)):
+    if hides(path, old, new):
         yield FieldView(path, change, secret=True)
     else:
         yield FieldView(path, change, old, new)
@@ -353,27 +365,28 @@ def _text(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, separators=(",", ":"))
 
 
-def is_secret(path: str, *texts: str) -> bool:
-    """Whether a diff must hide the values of this field."""
+def is_secret(path: str, *texts: str, values: HiddenValues = NO_VALUES) -> bool:
+    """Whether a diff must hide the values of this field. It must also if they contain one of `values`."""
     if path.startswith("Env.") or (path.startswith("Logging.Options.") and not _LOG_ROTATION.fullmatch(path)):
         return True
     if path in ("Mounts", "Networks"):
-        return any('"Options":' in text or ('"Labels":' in text and looks_secret("", text)) for text in texts)
+        labelled = [text for text in texts if '"Labels":' in text]
+        return any('"Options":' in text for text in texts) or looks_secret("", *labelled) or values.are_in(*labelled)
     if not (_PLUGIN.match(path) or _FREE.match(path)):
         return False
-    return looks_secret(path, *texts)
+    return looks_secret(path, *texts) or (values.named_secret if _PLUGIN.match(path) else values).are_in(*texts)
 
 
 # --- Texts for display
 
 
-def shown_spec(spec: bytes, hide: Callable[[str], str] | None) -> str:
+def shown_spec(spec: bytes, hide: Callable[[str], str] | None, others: HiddenValues = NO_VALUES) -> str:
     """Return the spec's canonical text. With `hide`, sensitive values are masked and an unreadable spec is `{}`."""
     try:
         read = spec_of(spec)
     except InvalidError:
         return "{}" if hide else spec.decode(errors="replace")
-    return with_octal_modes(hidden_text(read, hide) if hide else shown_text(read))
+    return with_octal_modes(hidden_text(read, hide, others) if hide else shown_text(read))
 
 
 def image_change(service: str, old: str, new: str) -> str:

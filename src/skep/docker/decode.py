@@ -3,7 +3,6 @@
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
-from functools import lru_cache
 from hashlib import sha256
 from typing import Any
 
@@ -39,6 +38,8 @@ from skep.model.errors import (
     shortened,
 )
 from skep.model.json import JsonObject
+from skep.model.text_cache import recent
+from skep.specs.hidden_values import HiddenValues, values_of_service
 
 # --- Differences of classic Swarm (semantics.md 5.4)
 
@@ -809,7 +810,7 @@ def read_task(answer: TaskAnswer) -> Task:
         state=status.state,
         desired_state=answer.desired_state,
         message=shortened(status.message),
-        error=shortened(status.err),
+        error=shortened(_without_hidden(status.err, bytes(answer.spec))) if status.err else "",
         container_id=status.container_status.container_id if status.container_status else "",
         spec_version=answer.spec_version.index,
         ports=tuple(on_host),
@@ -821,6 +822,13 @@ def read_task(answer: TaskAnswer) -> Task:
         image=image,
         job_iteration=answer.job_iteration.index if answer.job_iteration else None,
     )
+
+
+@recent
+def _without_hidden(error: str, template: bytes) -> str:
+    """A task's error without the hidden values of its own spec, which may be older than its service's."""
+    body = {"TaskTemplate": json.decode(template) if template else {}}
+    return HiddenValues(lambda: [values_of_service(body)]).removed_from(error)
 
 
 class _TaskResources(Struct, rename="pascal"):
@@ -836,7 +844,7 @@ class _TaskSpec(Struct, rename="pascal"):
     resources: _TaskResources | None = None
 
 
-@lru_cache(maxsize=1024)
+@recent
 def _image_and_reservations(text: bytes) -> tuple[str, Compute]:
     try:
         spec = json.decode(text, type=_TaskSpec)
@@ -855,7 +863,7 @@ _PLACED = ("Placement",)
 """Swarm distinguishes a missing placement from an empty one. That change plus a new login replaces the tasks."""
 
 
-@lru_cache(maxsize=1024)
+@recent
 def _hash_of_text(spec: bytes, fields: tuple[str, ...] = _HASHED) -> str:
     """Cached, because most tasks of a service have identical specs."""
     return _hash_of(json.decode(spec), fields) if spec else ""

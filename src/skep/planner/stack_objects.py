@@ -255,4 +255,7 @@ def _differences(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[Fie
     for path in sorted({*old, *new}):
         if old.get(path) != new.get(path):
             change = "added" if path not in old else "removed" if path not in new else "changed"
-            yield FieldView(path, change, old.get(path, ""), new.get(path, ""))
+            if path.startswith(("Options.", "Labels.")):  # drivers take credentials under any name
+                yield FieldView(path, change, secret=True)
+            else:
+                yield FieldView(path, change, old.get(path, ""), new.get(path, ""))

@@ -32,6 +32,7 @@ from skep.model.spec import (
 )
 from skep.model.stack import ServiceOptions, StackOrigin, StackService
 from skep.specs import stack
+from skep.specs.hidden_values import NO_VALUES, PUBLIC_FIELDS, HiddenValues, looks_secret
 from skep.specs.json_reader import Shape, read_json
 from skep.specs.parse import ParsedSpec, spec_of
 from skep.specs.schema import Properties, documented
@@ -219,37 +220,15 @@ def _number(amount: float) -> float:
 
 _HIDDEN = re.compile(r"\s*hmac:[0-9a-f]{12}\s*", re.IGNORECASE)
 
-_SECRET_NAME = re.compile(
-    r"passw|pass(?![a-z])|passphrase|pwd|secret|token|jwt|credential|key$|login|\bauth|basicauth|\.Init(\[|$)"
-    r"|(user|custom)_?data",
-    re.I,
-)
-_SECRET_TEXT = re.compile(
-    r"(passw|pass(?![a-z])|passphrase|secret|token|jwt|credential|(api|access|private)[-_]?key)[a-z_-]*\W{0,3}[=:,\s]"
-    r"|pwd\W{0,2}[=:,]|\b(authorization|bearer)\b|(^|[\s\"'])(-u|--user)\W{0,4}[^\s\":]+:[^\s\"]"
-    r"|\"(Init|user_?data|custom_?data)\":|://[^/@\s\"]*:[^/@\s\"]+@",
-    re.I,
-)
-"""`--password=…`, `DB_PASS=…`, `"Token":"…"`, `-u ann:…`, `Bearer …`, and a URL with a login. Errs on the side of
-hiding."""
-
-_PUBLIC = frozenset({"Name", "Driver", "Internal", "Attachable", "DeployedAs"})
-"""The fields of a stack's networks, configs and secrets that viewers see."""
-
 _Json = None | bool | str | list["_Json"] | dict[str, "_Json"]
 """JSON whose numbers are kept as they were written."""
 
 
-def looks_secret(path: str, *texts: str) -> bool:
-    """Whether the name of a field, or one of its values, looks like a password or a login."""
-    return bool(_SECRET_NAME.search(path)) or any(map(_SECRET_TEXT.search, texts))
-
-
-def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
+def hidden_text(spec: Spec, keyed_hash: Callable[[str], str], others: HiddenValues = NO_VALUES) -> str:
     """The canonical text of a spec for viewers: a keyed hash for each value of Env and of the plugins' Properties.
 
-    The options of log, volume and network drivers are hidden too. Commands and labels are hidden
-    if they look like a password or a login.
+    The options of log, volume and network drivers are hidden too. Commands, health checks and labels are hidden if
+    they look like a password or a login, or contain a hidden value of this spec or of `others`.
     Equal values have equal hashes, so that viewers can tell that a value was changed.
     """
 
@@ -257,17 +236,19 @@ def hidden_text(spec: Spec, keyed_hash: Callable[[str], str]) -> str:
         return f"hmac:{keyed_hash(value)[:12]}"
 
     if isinstance(spec, StackSpec):
-        return stack.compact(stack_summary(spec, hide))
+        return stack.compact(stack_summary(spec, hide, others | HiddenValues.of(spec)))
     if isinstance(spec, GroupSpec):
         hidden: Spec = replace(
             spec, instance=_hidden_plugin(spec.instance, hide), flavor=_hidden_plugin(spec.flavor, hide)
         )
     else:
-        hidden = _workload(spec, hide)
+        hidden = _workload(spec, hide, others)
     return shown_text(hidden)
 
 
-def stack_summary(spec: StackSpec, hide: Callable[[str], str] | None = None) -> dict[str, Any]:
+def stack_summary(
+    spec: StackSpec, hide: Callable[[str], str] | None = None, others: HiddenValues = NO_VALUES
+) -> dict[str, Any]:
     """A stack with its services in the form of workload specs, for viewers and for comparing revisions.
 
     Engine API bodies can have credentials anywhere, so `hide` replaces every value in those of the other objects.
@@ -276,27 +257,32 @@ def stack_summary(spec: StackSpec, hide: Callable[[str], str] | None = None) -> 
     for service in spec.contents.services:
         workload = workload_of(service, spec.name, "", spec.resolve_image)
         order = summary["Services"][service.name].get("DependsOn")
-        shown = _object(_workload(workload, hide) if hide else workload, WorkloadDocument)
+        shown = _object(_workload(workload, hide, others) if hide else workload, WorkloadDocument)
         if service.options.rollback == "keep":
             shown["OnRollback"] = "keep"
         summary["Services"][service.name] = shown | ({"DependsOn": order} if order else {})
     for section in ("Networks", "Configs", "Secrets"):
         for body in summary.get(section, {}).values():
-            body |= {name: _mapped(part, hide) for name, part in body.items() if hide and name not in _PUBLIC}
+            body |= {name: _mapped(part, hide) for name, part in body.items() if hide and name not in PUBLIC_FIELDS}
     return summary
 
 
-def _workload(spec: WorkloadSpec, hide: Callable[[str], str]) -> WorkloadSpec:
-    if looks_secret("", " ".join((*spec.command, *spec.args))):
+def _workload(spec: WorkloadSpec, hide: Callable[[str], str], others: HiddenValues) -> WorkloadSpec:
+    known = others | HiddenValues.of(spec)
+
+    def is_secret(name: str, *words: str) -> bool:
+        return looks_secret(name, " ".join(words)) or known.are_in(" ".join(words))
+
+    if is_secret("", *spec.command, *spec.args):
         spec = replace(spec, command=tuple(map(hide, spec.command)), args=tuple(map(hide, spec.args)))
-    if (check := spec.health_check) is not None and looks_secret("", " ".join(check.test)):
+    if (check := spec.health_check) is not None and is_secret("", *check.test):
         spec = replace(spec, health_check=replace(check, test=(check.test[0], *map(hide, check.test[1:]))))
 
     def values(pairs: Pairs) -> Pairs:
         return tuple((name, hide(value)) for name, value in pairs)
 
     def labels(pairs: Pairs) -> Pairs:
-        return tuple((name, hide(value) if looks_secret(name, value) else value) for name, value in pairs)
+        return tuple((name, hide(value) if is_secret(name, value) else value) for name, value in pairs)
 
     return replace(
         spec,

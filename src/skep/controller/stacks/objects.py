@@ -40,6 +40,7 @@ from skep.planner.stack_objects import (
     stored_versions,
 )
 from skep.ports import ObjectDriver, Secrets
+from skep.specs.hidden_values import HiddenValues, values_of_object
 from skep.store.documents import readable, spec_of
 
 
@@ -151,7 +152,8 @@ class StackObjects:
                 if found.ref in held and not await _matches(driver, found, data.body, held[found.ref]):
                     problems.append(_needs_deploy(kind, data, "already exists with other content"))
                 elif inventory.owns(found) and found.labels != labels_of(data):
-                    await driver.set_labels(found, labels_of(data))
+                    with HiddenValues.of(spec).removed_from_errors():
+                        await driver.set_labels(found, labels_of(data))
         done = {(kind, data.deployed_as) for kind, data in data_of(spec.contents)}
         for ref in (held.keys() & done) - {(problem.kind, problem.name) for problem in problems}:
             self._held.get(spec.key, {}).pop(ref, None)
@@ -183,7 +185,8 @@ class StackObjects:
     ) -> list[ObjectProblem]:
         name = str(body["Name"])
         try:
-            await driver.create(kind, body, content)
+            with HiddenValues(lambda: [values_of_object(body, content)]).removed_from_errors():
+                await driver.create(kind, body, content)
         except (ConflictError, RejectedError, NotFoundError) as error:
             if isinstance(error, ConflictError) and any(one.ref == (kind, name) for one in await driver.objects()):
                 raise NotReadyError(f"{kind} {name} was just created by another request") from None

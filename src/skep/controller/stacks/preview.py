@@ -37,6 +37,7 @@ from skep.planner.stack_service import (
 )
 from skep.ports import Engine
 from skep.specs.canonical import to_json
+from skep.specs.hidden_values import HiddenValues, values_of_service
 from skep.specs.stack_keys import file_key
 from skep.store.documents import spec_of
 
@@ -67,18 +68,21 @@ class ServicePreview:
 
     async def plan(self, survey: Survey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
         """The services in the files, and then the others. `resolve`: find out whether image tags have moved."""
+        hidden = HiddenValues.of(survey.spec) | self.catalog.hidden_values(survey.spec.key)
         if manager := survey.manager:
             is_new = any(needs_newer_api(service.body) for service in survey.spec.contents.services)
             nodes = {node.id: node for node in await manager.nodes()}
             swarm = _Swarm(
                 manager, nodes, await manager.network_ids(), (await manager.info()).api_version if is_new else ""
             )
-            plans = [self._on_swarm(survey, swarm, one, resolve) for one in survey.workloads]
+            plans = [self._on_swarm(survey, swarm, one, resolve, hidden) for one in survey.workloads]
         else:
-            plans = [self._from_workload(survey, one, resolve) for one in survey.workloads]
+            plans = [self._from_workload(survey, one, resolve, hidden) for one in survey.workloads]
         return tuple(await asyncio.gather(*plans, *(_orphan(survey, name) for name in survey.orphans())))
 
-    async def _on_swarm(self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool) -> ServicePlanView:
+    async def _on_swarm(
+        self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
+    ) -> ServicePlanView:
         live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
         warning = _placement_warning(spec, swarm)
         if live is None or (stored and stored.removed):
@@ -109,21 +113,24 @@ class ServicePreview:
         is_scaled = spec.mode == "replicated" and not change.recreates
         is_managed = own is not None and (live.labels.get(UID_LABEL) == own.uid or is_job(live.spec))
         note = _note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
+        hidden |= HiddenValues.of(spec) | HiddenValues(lambda: [values_of_service(live.spec)])
         return ServicePlanView(
             spec.name,
             "adopted" if not is_managed else "configured" if change.fields else "unchanged",
-            _with_file_keys(map(_redacted, change.fields)),
+            _with_file_keys(_redacted(one, hidden) for one in change.fields),
             replicas,
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
             note="; ".join(filter(None, (note, warning))),
         )
 
-    async def _from_workload(self, survey: Survey, spec: WorkloadSpec, resolve: bool) -> ServicePlanView:
+    async def _from_workload(
+        self, survey: Survey, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
+    ) -> ServicePlanView:
         stored = survey.stored.get(spec.name)
         if stored is None or stored.removed:
             replicas, restarts = _counts(() if stored else await self._effects_on_found(survey, spec))
             return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
-        changed, note = fields(stored.spec, to_json(spec)), ""
+        changed, note = fields(stored.spec, to_json(spec), others=hidden), ""
         replicas, restarts = _counts(await self.predictor.of(stored, spec))
         kept = min(replicas, spec.count) if spec.mode == "replicated" else replicas
         if pin := survey.restored_image(spec.name):
@@ -213,11 +220,11 @@ def _with_file_keys(changed: Iterable[FieldView]) -> tuple[FieldView, ...]:
     return tuple(replace(one, file_key=file_key(one.field)) for one in changed)
 
 
-def _redacted(one: FieldView) -> FieldView:
+def _redacted(one: FieldView, hidden: HiddenValues) -> FieldView:
     """Hide the values that the plan of a workload hides. A service spec has other names for some fields."""
     path = one.field.replace("LogDriver", "Logging", 1).replace("Healthcheck", "HealthCheck", 1)
     texts = (text.replace('"DriverOpts":', '"Options":') for text in (one.old, one.new))
-    return FieldView(one.field, one.change, secret=True) if is_secret(path, *texts) else one
+    return FieldView(one.field, one.change, secret=True) if is_secret(path, *texts, values=hidden) else one
 
 
 async def _orphan(survey: Survey, name: str) -> ServicePlanView:
