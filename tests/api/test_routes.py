@@ -352,7 +352,7 @@ BAD_REQUESTS: list[tuple[str, str, object, int, str]] = [
     ("POST", "/v1/workloads/web/scale", b"[" * 100_000, 422, "nested too deeply"),
     ("POST", "/v1/workloads/web/scale", b'{"\\ud800": 1}', 422, "surrogate"),
     ("POST", "/v1/apply", b'{"files": [' + b"{}," * 20_000 + b"{}]}", 422, "at most 10000 objects"),
-    ("POST", "/v1/apply", b"{" + b",".join(b'"%d":0' % n for n in range(200)) + b"}", 422, "at most 100 fields"),
+    ("POST", "/v1/apply", b"{" + b",".join(b'"%d":0' % n for n in range(10_001)) + b"}", 422, "at most 10000 fields"),
     ("POST", "/v1/apply", {"files": [{"name": "n", "text": ""}] * 1001}, 422, "files"),
     ("POST", "/v1/apply", {"files": [{"name": "n" * 5000, "text": ""}]}, 422, "files.0.name"),
     ("POST", "/v1/workloads/web/scale", {"count": 5, "why": "w" * 1001}, 422, "why"),

@@ -72,6 +72,14 @@ def test_the_servers_disk_is_not_read(api: Running, tmp_path: Path, text: str) -
     assert "can't read file: it is not among the files of the request" in problem["error"]
 
 
+def test_a_request_may_have_many_variables_and_ask_for_composes_reading(api: Running) -> None:
+    text, file = "services: {web: {image: 'web:$V499', env_file: a}}", {"name": "a", "text": "A=1 # one"}
+    environment = {f"V{number}": "1" for number in range(500)}
+    for compose, warnings in ((False, [("a", 1)]), (True, [])):
+        status, result = _plan(api, text, file, environment=environment, compose=compose)
+        assert (status, [(one["file"], one["line"]) for one in result["warnings"]]) == (200, warnings)
+
+
 def test_an_admission_error_has_its_line(api: Running) -> None:
     _, problem = _plan(api, "services:\n  web:\n    image: web\n    deploy: {placement: {constraints: [a = b]}}")
     assert problem["error"].startswith("stack.yml:4: services.web.deploy.placement.constraints: 'a = b' must have")

@@ -42,6 +42,9 @@ FILES = {
     "named/a.yml": "name: blog\nservices:\n  web: {image: web}",
     "named/b.yml": "name: wiki\nservices:\n  app: {image: web}",
     "named/prometheus.yml": "scrape_configs: []",
+    "quoted.txt": "'services' :\n  web: {image: web}\nname: quoted",
+    "project/compose.yaml": "name: site\nservices:\n  web: {image: web}",
+    "project/compose.override.yaml": "services:\n  db: {image: web}",
     "unnamed/a.yml": "services:\n  web: {image: web}",
     "unnamed/b.yml": "services:\n  app: {image: web}",
 }
@@ -125,6 +128,9 @@ def test_all_flags_reach_the_server(shell: Shell, front: StackFront, command: st
     [
         ("stack deploy -c stack.yml,more.yml shop", {"stack/shop": "db web"}),
         ("stack deploy -c named/a.yml", {"stack/blog": "web"}),
+        ("apply -f quoted.txt", {"stack/quoted": "web"}),
+        ("stack deploy -c project --compose", {"stack/site": "db web"}),
+        ("apply -f project --compose", {"stack/site": "db web"}),
         ("apply -f job.yml", {"workload/job": ""}),
         ("apply -f stack.yml -f job.yml -f networks.yml --stack shop", {"stack/shop": "web", "workload/job": ""}),
         ("apply -f named/a.yml -f more.yml -f named/b.yml", {"stack/blog": "db web", "stack/wiki": "app"}),
@@ -290,9 +296,16 @@ def test_an_empty_secret_is_reported_once(shell: Shell, front: StackFront, monke
     assert shell.skep(*DEPLOY, "--dry-run").err.count("secrets.key") == 1
 
 
+@pytest.mark.parametrize(("change", "is_warned"), [("adopted", True), ("configured", False)])
+def test_dotenv_is_mentioned_at_adoption_only(shell: Shell, front: StackFront, change: str, is_warned: bool) -> None:
+    Path(".env").write_text("TAG=2")
+    front.effects = StackPlanView((ServicePlanView("shop_web", change),))
+    assert (".env sets TAG" in shell.skep(*DEPLOY).err) == is_warned
+
+
 def test_render_prints_the_warnings_about_swarms(front: StackFront, capsys: pytest.CaptureFixture[str]) -> None:
     Path("stack.yml").write_text("services: {web: {image: web, privileged: true}}")
-    stack_files.render(("stack.yml",), "shop", (), (), "json")
+    stack_files.render(("stack.yml",), "shop", (), (), False, "json")
     assert capsys.readouterr().err.count("ignored on a Swarm") == 1
 
 

@@ -39,7 +39,7 @@ WORKLOAD = "Name: w\nImage: i\nCount: 1\n%s\n"
 BAD_GROUPS = [
     (GROUP % "Size: -1", ["a.yaml:3: Properties.Allocation.Size: must not be negative"]),
     (GROUP % "Size: 10001", ["a.yaml:3: Properties.Allocation.Size: must be at most 10000"]),
-    (GROUP % 'Size: "5"', ["a.yaml:3: Properties.Allocation.Size: must be a whole number, not a string"]),
+    (GROUP % 'Size: "five"', ["a.yaml:3: Properties.Allocation.Size: must be a whole number, not a string"]),
     (GROUP % "", ["a.yaml:3: Properties.Allocation: needs Size or LogicalIDs"]),
     (GROUP % "LogicalIDs: []", ["a.yaml:3: Properties.Allocation: needs Size or LogicalIDs"]),
     (GROUP % "Size: 1, LogicalIDs: [a]", ["a.yaml:3: Properties.Allocation: takes only one of Size and LogicalIDs"]),
@@ -387,7 +387,7 @@ def test_the_documented_limits_are_those_that_hold() -> None:
 
 
 MISTAKES = [
-    ('Count: "5"', "Count: must be a whole number, not a string"),
+    ('Count: "05"', "Count: must be a whole number, not a string"),
     ("Count: 1\nMode: 0440", "0440 is ambiguous: remove the leading 0, use 0o for octal, or quote it"),
     ("Count: 1\nEnv: {PORT: 80}", "Env.PORT: must be a string, not a number: put it in quotes"),
     ("Count: 1\n<<: {a: b}", "merge keys (<<) are not part of YAML 1.2; write the fields out"),
@@ -402,3 +402,12 @@ MISTAKES = [
 def test_common_mistakes_are_told_as_documented(wrong: str, told: str) -> None:
     assert told in PAGE.read_text()
     assert faults((WORKLOAD % "").replace("Count: 1", wrong))[0].endswith(told)
+
+
+def test_numbers_and_booleans_may_have_quotes() -> None:
+    def spec(text: str) -> object:
+        return parse([SourceFile("a.yaml", text)])[0].spec
+
+    workload = "Name: web\nImage: web:1\nCount: 2\nReadOnly: true\nPorts: [{Target: 80}]"
+    assert spec(workload.replace("2", '"2"').replace("true", '"true"').replace("80", '"80"')) == spec(workload)
+    assert spec(GROUP % 'Size: "2"') == spec(GROUP % "Size: 2")

@@ -157,12 +157,12 @@ VALUES_MAX = 100_000
 OBJECTS_MAX = 10_000
 """Objects in one body: ten times FILES_MAX. Each object can produce a fault."""
 
-FIELDS_MAX = 100
-"""Fields in one object: over ten times as many as any valid body has."""
+FIELDS_MAX = 10_000
+"""Fields in one object. A CI job may send its whole environment, and a login for each of a stack's images."""
 
 
 def strict_json(raw: bytes) -> Any:
-    """Parse a request body. Raises JSONDecodeError if it is invalid, and HTTPException if it has too many values."""
+    """Parse a request body. Raises JSONDecodeError if it is invalid, and HTTPException if it exceeds a limit."""
     if _has_too_many_values(raw):
         raise HTTPException(422, f"a body may have at most {VALUES_MAX} values: send fewer at once")
     try:
@@ -199,9 +199,9 @@ class _Objects:
     def __call__(self, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
         self._count += 1
         if self._count > OBJECTS_MAX:
-            raise _fault(f"a body may have at most {OBJECTS_MAX} objects")
+            raise HTTPException(422, f"a body may have at most {OBJECTS_MAX} objects")
         if len(pairs) > FIELDS_MAX:
-            raise _fault(f"an object may have at most {FIELDS_MAX} fields")
+            raise HTTPException(422, f"an object may have at most {FIELDS_MAX} fields")
         made = dict(pairs)
         if len(made) < len(pairs):
             raise _fault("a field is written twice")

@@ -67,6 +67,7 @@ class StackPlanBody(Body):
     resolve_image: ResolveImage = "always"
     rollback_on_failure: bool = False
     cached_images: bool = False
+    compose: bool = False
 
 
 class StackDeployBody(StackPlanBody):
@@ -231,7 +232,7 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
 
     paths = body.compose_files or [body.files[0].name]
     host = Host(read, body.environment, directory)
-    stack = read_stack(paths, name, host, env_files=body.env_files, profiles=body.profiles)
+    stack = read_stack(paths, name, host, env_files=body.env_files, profiles=body.profiles, compose=body.compose)
     text = request_text(
         StackSpec(name, stack.contents, body.cluster, body.prune, body.rollback_on_failure, body.resolve_image)
     )
@@ -241,7 +242,11 @@ def _read(name: str, body: StackPlanBody) -> tuple[SourceFile, "Stack"]:
 
 
 def _warnings(stack: "Stack", plan: StackPlanView | None) -> tuple[Fault, ...]:
-    return stack.warnings_on(plain_engine=plan is not None and plan.plain_engine)
+    from skep.specs.compose.reader import ServiceChange  # noqa: PLC0415 - slow to import
+
+    plan = plan or StackPlanView()
+    changes = (ServiceChange(one.name, one.change, [field.file_key for field in one.fields]) for one in plan.services)
+    return stack.warnings_for(changes, plain_engine=plan.plain_engine)
 
 
 @contextmanager

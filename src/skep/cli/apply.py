@@ -161,7 +161,7 @@ STACK_START = '{"Kind":"stack",'
 """The start of a stack's text in a request."""
 FILES_TIMEOUT_S = 120.0
 """Before it responds, the server logs in to hosts, and compares a stack with the cluster and its registries."""
-_STACK_KEYS = ("services:", "include:", '"services":', '"include":')
+_STACK_KEYS = ("services", "include")
 """A quick test for stack files. `stack_files.is_stack_file` is the exact one."""
 
 
@@ -180,7 +180,7 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
     """Send an apply, plan or check request. A stack needs more room than other specs."""
     if not any(file["text"].startswith(STACK_START) for file in body["files"]):
         return client.post(path, body, FILES_TIMEOUT_S)
-    from skep.cli.stack_files import warn_about_swarms, with_lines  # noqa: PLC0415 - only stacks need it
+    from skep.cli.stack_files import warn_about_plans, with_lines  # noqa: PLC0415 - only stacks need it
 
     try:
         results = client.post(f"{path}?large=true", body, FILES_TIMEOUT_S)
@@ -189,7 +189,7 @@ def post_files(client: Client, path: str, body: Mapping[str, Any]) -> Any:
             raise
         raise with_lines(refusal, body["files"]) from refusal
     if path != "/v1/check":
-        warn_about_swarms(body["files"], results)
+        warn_about_plans(body["files"], results)
     return results
 
 

@@ -390,6 +390,9 @@ ENV_FILES = Parameter(
 PROFILES = Parameter(
     "profiles", "--profile", metavar="NAME", many=True, help="Include the services of this profile. May be repeated."
 )
+COMPOSE = Parameter(
+    "compose", "--compose", switch=True, help="Read the files by the rules of Docker Compose, not of `docker stack`."
+)
 STACK_FLAG = Parameter(
     "stack", "--stack", metavar="NAME", completes="stack", help="Name of the stack. [default: `name` in the stack file]"
 )
@@ -417,6 +420,7 @@ STACK_OPTIONS = (
     ),
     PROFILES,
     ENV_FILES,
+    COMPOSE,
 )
 DETACH = Parameter(
     "detach", "-d", "--detach", switch=True, help="Exit without waiting (the default). --detach=false means --wait."
@@ -493,6 +497,7 @@ def _stack_commands() -> tuple[Command, ...]:
             STACK_NAME,
             ENV_FILES,
             PROFILES,
+            COMPOSE,
             OUTPUT_SPEC,
             client=False,
         ),

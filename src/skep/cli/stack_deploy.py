@@ -41,6 +41,7 @@ class StackFlags:
     cluster: str = ""
     profiles: tuple[str, ...] = ()
     env_files: tuple[str, ...] = ()
+    compose: bool = False
 
 
 def deploy(
@@ -170,7 +171,9 @@ def _request_file(paths: Sequence[str], flags: StackFlags, stdin: bytes | None =
     from skep.model.spec import StackSpec  # noqa: PLC0415 - slow to import
     from skep.specs.stack import request_text  # noqa: PLC0415
 
-    stack = load_stack(paths, flags.stack, env_files=flags.env_files, profiles=flags.profiles, stdin=stdin)
+    stack = load_stack(
+        paths, flags.stack, env_files=flags.env_files, profiles=flags.profiles, compose=flags.compose, stdin=stdin
+    )
     spec = StackSpec(
         stack.name, stack.contents, flags.cluster, flags.prune, flags.rollback_on_failure, flags.resolve_image
     )

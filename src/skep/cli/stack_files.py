@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from skep.cli.tables import View
+    from skep.model.errors import Fault
     from skep.specs.compose.reader import Stack
 
 DEFAULT_NAMES = tuple(
@@ -24,13 +25,22 @@ DEFAULT_NAMES = tuple(
 )
 """The names of a directory's stack file, in order of preference."""
 
+_COMPOSE_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
+_OVERRIDDEN_NAMES = ("compose.yml", "compose.yaml", "docker-compose.yml", "docker-compose.yaml")
+"""Compose's two orders of preference."""
+
 _FIRST_CONTENT = re.compile(r"^(?!---|%)( *)([^\s#])", re.MULTILINE)
 _STACK_KEY = r"""(?P<quote>["']?)(?:services|include)(?P=quote)[ \t]*:"""
 _FLOW_TOKEN = re.compile(rf"""(?P<key>{_STACK_KEY})|"(?:[^"\\]|\\.)*+"?|'[^']*'|#.*|[\w.-]+|[{{}}]""")
 
 
 def render(
-    names: tuple[str, ...], name: str | None, env_files: tuple[str, ...], profiles: tuple[str, ...], form: str
+    names: tuple[str, ...],
+    name: str | None,
+    env_files: tuple[str, ...],
+    profiles: tuple[str, ...],
+    compose: bool,
+    form: str,
 ) -> None:
     """Validate stack files and print their Engine API requests.
 
@@ -48,8 +58,8 @@ def render(
     """
     from skep.specs.compose.reader import create_requests  # noqa: PLC0415 - slow to import
 
-    stack = load_stack(split_commas(names), name, env_files=env_files, profiles=profiles)
-    _print_swarm_warnings(stack)
+    stack = load_stack(split_commas(names), name, env_files=env_files, profiles=profiles, compose=compose)
+    _print_remaining(stack, stack.warnings)
     emit(create_requests(stack.contents), form, list)
 
 
@@ -59,11 +69,12 @@ def load_stack(
     *,
     env_files: Sequence[str] = (),
     profiles: Sequence[str] = (),
+    compose: bool = False,
     stdin: bytes | None = None,
 ) -> Stack:
     """Read a stack from files, directories or `-`. Pass `stdin` if it was already read.
 
-    Prints only the warnings that apply to every cluster, because the cluster's kind is not known yet.
+    Prints only the general warnings. The others depend on the plan and on the cluster's kind.
     """
     from skep.model.errors import InvalidError  # noqa: PLC0415 - slow to import
     from skep.specs.compose.host import FILE_BYTES_MAX, STDIN, Host  # noqa: PLC0415
@@ -78,22 +89,22 @@ def load_stack(
         return sys.stdin.buffer.read(FILE_BYTES_MAX + 1) if stdin is None else stdin
 
     try:
-        files = [_stack_file(path) for path in paths]
-        host = Host(read, dict(os.environ), _working_directory())
-        stack = read_stack(files, name, host, env_files=env_files, profiles=profiles)
+        files = [file for path in paths for file in _stack_files(path, compose)]
+        host = Host(read, dict(os.environ), _working_directory(), os.path.exists)
+        stack = read_stack(files, name, host, env_files=env_files, profiles=profiles, compose=compose)
     except OSError as error:
         raise Failure(f"can't read {error.filename or 'the working directory'}: {error.strerror}") from error
     except InvalidError as error:
         heading = [f"{len(error.faults)} errors:"] if len(error.faults) > 1 else []
         raise Failure("\n".join(heading + [plain(str(fault)) for fault in error.faults])) from error
-    for warning in stack.warnings_on(plain_engine=True):
+    for warning in filter(stack.is_general, stack.warnings):
         _warn(str(warning))
     return stack
 
 
-def _print_swarm_warnings(stack: Stack) -> None:
-    for warning in stack.warnings:
-        if warning in stack.swarm_only:
+def _print_remaining(stack: Stack, warnings: Sequence[Fault]) -> None:
+    for warning in warnings:
+        if not stack.is_general(warning):
             _warn(str(warning))
 
 
@@ -105,12 +116,18 @@ class StackRequestFile(dict[str, str]):
         self.stack = stack
 
 
-def warn_about_swarms(files: Sequence[dict[str, str]], results: Sequence[View]) -> None:
-    """Print the remaining warnings of the stacks that the server has planned for a Swarm."""
-    on_swarm = {one["key"] for one in results if one.get("stack") and not one["stack"]["plainEngine"]}
+def warn_about_plans(files: Sequence[dict[str, str]], results: Sequence[View]) -> None:
+    """Print the remaining warnings that matter to the stacks' changes."""
+    from skep.specs.compose.reader import ServiceChange  # noqa: PLC0415 - slow to import
+
+    plans = {one["key"]: one.get("stack") for one in results}
     for file in files:
-        if isinstance(file, StackRequestFile) and f"stack/{file.stack.name}" in on_swarm:
-            _print_swarm_warnings(file.stack)
+        if isinstance(file, StackRequestFile) and (plan := plans.get(f"stack/{file.stack.name}")):
+            changes = (
+                ServiceChange(one["name"], one["change"], [field.get("fileKey", "") for field in one["fields"]])
+                for one in plan["services"]
+            )
+            _print_remaining(file.stack, file.stack.warnings_for(changes, plain_engine=plan["plainEngine"]))
 
 
 def with_lines(refusal: Refusal, files: Sequence[dict[str, str]]) -> Refusal:
@@ -149,15 +166,18 @@ def _working_directory() -> str:
     return str(logical if logical.is_absolute() and os.path.realpath(logical) == str(Path.cwd()) else Path.cwd())
 
 
-def _stack_file(path: str) -> str:
-    """A directory stands for its stack file."""
+def _stack_files(path: str, compose: bool) -> list[str]:
+    """A directory stands for its stack file. Compose looks for its own names, and merges their override file."""
     if not path:
         raise Failure("the name of a stack file is empty")
     if path == "-" or not Path(path).is_dir():
-        return path
+        return [path]
     files = {
         file.name: file for file in sorted(Path(path).iterdir()) if file.suffix in (".yaml", ".yml") and file.is_file()
     }
+    if compose and (found := next((name for name in _COMPOSE_NAMES if name in files), None)):
+        overrides = (name.replace(".", ".override.") for name in _OVERRIDDEN_NAMES)
+        return [str(files[name]) for name in (found, *[name for name in overrides if name in files][:1])]
     main = next((files[name] for name in DEFAULT_NAMES if name in files), None)
     candidates = [file for file in files.values() if is_stack_file(decode(file.read_bytes(), "replace"))]
     if main is None and not candidates:
@@ -167,4 +187,4 @@ def _stack_file(path: str) -> str:
     main = main or candidates[0]
     if others := [name for name in files if name != main.name and name.replace(".override", "") in DEFAULT_NAMES]:
         _warn(f"using {main}; to merge {', '.join(others)} as well, name each file")
-    return str(main)
+    return [str(main)]

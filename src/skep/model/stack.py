@@ -15,6 +15,9 @@ IMAGE_LABEL = "com.docker.stack.image"
 UNSUPPORTED = "Unsupported"
 """In `engine_only`: the reason for each key of the file that a Swarm ignores and a plain Engine must refuse."""
 
+CREATED_SOURCES = "CreatedSources"
+"""In `engine_only`: the targets of the bind mounts whose source a plain Engine creates if it is missing."""
+
 ResolveImage = Literal["always", "changed", "never"]
 
 LeftField = Literal["image", "replicas"]

@@ -109,7 +109,8 @@ def targets(body: JsonObject, image_volumes: Iterable[str]) -> list[str]:
     written = {
         path for path, one in mounts.items() if value_at(one, "Type") == "volume" and not value_at(one, "Source")
     }
-    return sorted(written | (set(map(_clean, image_volumes)) - mounts.keys()))
+    bound = {_clean(str(one).split(":")[1]) for one in list_at(body, "HostConfig", "Binds")}
+    return sorted(written | (set(map(_clean, image_volumes)) - mounts.keys() - bound))
 
 
 def with_volumes(body: JsonObject, names: Mapping[str, str]) -> dict[str, Json]:

@@ -9,7 +9,7 @@ from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, v
 from skep.model.placeholders import OF_NODES, filled, go_template_fields
 from skep.model.spec import Device, Gpus, Logging, Mount, Pairs, Port, Resources, Rolling, WorkloadSpec
 from skep.model.spec_time import SPEC_TIME_LABEL, time_label
-from skep.model.stack import NAMESPACE_LABEL
+from skep.model.stack import CREATED_SOURCES, NAMESPACE_LABEL
 from skep.model.state import Health, Life
 from skep.planner import data_mounts
 from skep.planner.constraints import ENGINE_LABEL, constraint_parts, is_met
@@ -135,15 +135,27 @@ def name_of(workload: str, slot: str, request: str) -> str:
 def _host_config(spec: WorkloadSpec) -> dict[str, Json]:
     """Docker's restart policy is off, because skep replaces exited containers itself (W31)."""
     bindings: dict[str, Json] = {_target(p): _bindings(spec.ports, _target(p)) for p in spec.ports}
+    binds = _created_binds(spec)
     optional: dict[str, Json] = {
         "PortBindings": bindings,
-        "Mounts": [_mount(replace(m, labels=m.labels + _stack_labels(spec))) for m in spec.mounts]
+        "Binds": list(binds.values()),
+        "Mounts": [_mount(replace(m, labels=m.labels + _stack_labels(spec))) for m in spec.mounts if m not in binds]
         + data_mounts.render(spec),
         "NetworkMode": spec.networks[0] if spec.networks else "",
         **_resources(spec.resources),
         **host_rights(spec),
     }
     return {"RestartPolicy": {"Name": "no"}, **if_set(**optional), **_runtime_options(spec)}
+
+
+def _created_binds(spec: WorkloadSpec) -> dict[Mount, str]:
+    """An engine creates a missing source only for this older form, which has no room for a colon or a placeholder."""
+    targets = list_at(spec.stack.engine_only, CREATED_SOURCES) if spec.stack else ()
+    return {
+        m: f"{m.source}:{m.target}:{'ro' if m.read_only else 'rw'}{f',{m.propagation}' if m.propagation else ''}"
+        for m in spec.mounts
+        if m.type == "bind" and m.target in targets and not {":", "{"} & set(m.source + m.target)
+    }
 
 
 def _runtime_options(spec: WorkloadSpec) -> dict[str, Json]:

@@ -37,7 +37,7 @@ from skep.model.spec import (
     Ulimit,
     WorkloadSpec,
 )
-from skep.model.stack import UNSUPPORTED, ResolveImage, ServiceOptions, StackOrigin, StackService
+from skep.model.stack import CREATED_SOURCES, UNSUPPORTED, ResolveImage, ServiceOptions, StackOrigin, StackService
 from skep.specs.short_forms import scoped_label_fault
 from skep.specs.validation import INT64_MAX, read
 from skep.specs.workload import NANO, PROGRESS_DEADLINE_S, RESTART_WINDOW_S, WorkloadDocument
@@ -96,7 +96,7 @@ def workload_of(
 
 def _with_engine_fields(spec: WorkloadSpec, fields: JsonObject) -> WorkloadSpec:
     """`Mounts` are added to those of the body. `Ports` and `Networks` replace them."""
-    fields = {name: value for name, value in fields.items() if name != UNSUPPORTED}
+    fields = {name: value for name, value in fields.items() if name not in (UNSUPPORTED, CREATED_SOURCES)}
     if unknown := [name for name in fields if name not in _ENGINE_ONLY]:
         raise InvalidError([Fault(f"unknown field; valid fields are {', '.join(_ENGINE_ONLY)}", n) for n in unknown])
     document = json.dumps({"Name": "unused", "Image": "unused", "Count": 0, **fields})

@@ -22,7 +22,18 @@ from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value
-from skep.specs.schema import After, Before, Finding, MismatchError, Opaque, Properties, Short, documented, validator
+from skep.specs.schema import (
+    After,
+    Around,
+    Before,
+    Finding,
+    MismatchError,
+    Opaque,
+    Properties,
+    Short,
+    documented,
+    validator,
+)
 from skep.specs.short_forms import duplicates, image_fault, name_fault
 
 # --- File modes of secrets and configs
@@ -337,6 +348,15 @@ class Form:
     native: Shape | None = None
     short: Short | None = None
     opaque: bool = False
+    quoted: re.Pattern[str] | None = None
+    """The strings that stand for the field's number or boolean."""
+
+
+_QUOTED: Mapping[object, re.Pattern[str]] = {
+    int: re.compile(r"-?(?:0|[1-9][0-9]{0,18})"),
+    float: re.compile(r"-?(?:0|[1-9][0-9]{0,18})(?:\.[0-9]{1,18})?"),
+    bool: re.compile(r"true|false"),
+}
 
 
 @cache
@@ -359,7 +379,8 @@ def _form(annotation: object, metadata: tuple[object, ...] = ()) -> Form:
     if origin in _NATIVE:
         inner = args[0] if origin is tuple else args[1]
         return Form(None, _form(inner), _NATIVE[origin], short, opaque)
-    return Form(short=short, opaque=opaque)
+    reads_text = any(isinstance(mark, Before | Around) for mark in metadata)
+    return Form(short=short, opaque=opaque, quoted=None if reads_text else _QUOTED.get(annotation))
 
 
 class _Unusable:
@@ -416,7 +437,9 @@ class _Binder:
         if form.inner and node.shape is form.native:
             return self._collection(form.inner, node, path)
         self._distinct(node, path)
-        return value(node)
+        given = value(node)
+        is_quoted = form.quoted and not self._lenient and isinstance(given, str) and form.quoted.fullmatch(given)
+        return json.loads(str(given)) if is_quoted else given
 
     def _expanded(self, form: Form, short: Short, node: Node, path: Path) -> object:
         self._distinct(node, path)

@@ -10,7 +10,7 @@ from tests.specs.compose.reading import container, errors, read, web
     [
         ("$A ${A} $$A ${EMPTY:-d} ${EMPTY-d}.", "a a $A d .", ""),
         ("${A:+x}${EMPTY:+y}${EMPTY+z}${UNSET+w}", "xz", ""),
-        ("${UNSET:-{x}}", "{x}", ""),
+        ("${UNSET:-{x}}", "{x}", "--compose"),
         ("x${UNSET}", "x", "variable UNSET is not set"),
         ("${UNSET:-${EMPTY:-$A}}", "a", "can restart tasks"),
         ("${A:-${UNSET:?}}", "a", "can restart tasks"),
@@ -53,7 +53,8 @@ def test_aliased_values_are_substituted_once() -> None:
 def test_dotenv_syntax(dotenv: str, expected: str) -> None:
     stack = read(web("environment: [V]"), files={".env": dotenv}, env={"A": "a"})
     assert container(stack)["Env"] == [f"V={expected}"]
-    assert [one.message.partition(";")[0] for one in stack.warnings] == [".env sets V"]
+    *unlike_compose, last = stack.warnings
+    assert (len(unlike_compose), last.message.partition(";")[0]) == (dotenv == "V= # comment", ".env sets V")
 
 
 def test_env_files_replace_dotenv_and_yield_to_the_environment() -> None:

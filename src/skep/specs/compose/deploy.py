@@ -90,7 +90,8 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
         return {"Condition": "on-failure", "MaxAttempts": attempts}
     if name in ("always", "unless-stopped"):
         return {"Condition": "any"}
-    return {"Condition": "none"} if must_complete else None
+    is_job = service.section("deploy").get("mode", "").endswith("-job")
+    return {"Condition": "none"} if must_complete or (report.as_compose and not is_job) else None
 
 
 def resources(service: Section, gpus: Section | None, report: Report) -> JsonObject:

@@ -9,7 +9,7 @@ from typing import Any
 
 from skep.model.errors import InvalidError
 from skep.model.json import Json, JsonObject
-from skep.model.stack import UNSUPPORTED, StackService
+from skep.model.stack import CREATED_SOURCES, UNSUPPORTED, StackService
 from skep.specs.compose import scalars
 from skep.specs.compose.bodies import omit_empty, renamed
 from skep.specs.compose.report import VALUES, Place, Report
@@ -85,6 +85,10 @@ def engine_only(service: Section, gpus: Section | None, report: Report) -> JsonO
             fields["Ports"] = ports
         else:
             unsupported["ports"] = "the ports with host addresses conflict or are invalid. Publish each port once"
+    if created := [
+        mount["target"] for mount in service.get("volumes", ()) if mount.get("create") and "target" in mount
+    ]:
+        fields[CREATED_SOURCES] = created
     if gpus is not None:
         fields["GPUs"] = omit_empty(
             Count=None if gpus.get("device_ids") else gpus.get("count", "all"),

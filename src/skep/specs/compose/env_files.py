@@ -1,16 +1,19 @@
-"""Parses the two formats of variable files: Compose's `.env`, and Docker's literal `env_file`."""
+"""Parses the two formats of variable files: Compose's, and the literal one of Docker's `env_file`."""
 
 import re
 from collections import ChainMap
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from skep.specs.compose.report import CHARACTERS, VALUES, Place, Report
 from skep.specs.compose.variables import Variables
 
+Entry = tuple[str, str | None, Place]
+"""A variable's name, value and line. A name without `=` has the value None."""
+
 _DOTENV_ENTRY = re.compile(
     r"""
     [ \t\xa0]*+ (?:export[ \t\xa0]++)? (?P<name>[\w.\-\[\]]++) [ \t\xa0]*+
-    (?: [=:] (?: [ \t\xa0]*+ ' (?P<single>(?:\\'|[^'])*+) '
+    (?: [=:] (?: [ \t\xa0]*+ ' (?P<single>(?:\\[\s\S]|[^'\\])*+) '
                | [ \t\xa0]*+ " (?P<double>(?:\\[\s\S]|[^"\\])*+) "
                | (?![ \t\xa0]*+["']) (?P<unquoted>.*+) ) )?
     [ \t\xa0]*+ (?:\#.*)? (?:\n|\Z)
@@ -20,12 +23,15 @@ _DOTENV_ENTRY = re.compile(
 )
 _COMMENT = re.compile(r"[ \t\xa0]#")
 _ESCAPE = re.compile(r'\\([nrt"\\$])')
-_ESCAPED = {"n": "\n", "r": "\r", "t": "\t", "$": "$$"}
+_COMPOSE_ESCAPE = re.compile(r'\\([abfnrtv"\\$]|0[0-3][0-7]{2})')
+_ESCAPED = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True)) | {"$": "$$"}
 _QUOTED = re.compile(r"""(["']).*\1""")
 
 
-def parse_dotenv(text: str, file: str, environment: Mapping[str, str], found: dict[str, str], report: Report) -> None:
-    """Add the variables of a `.env` file to `found`. Values may be quoted, and may refer to earlier variables."""
+def parse_dotenv(
+    text: str, file: str, environment: Mapping[str, str], found: dict[str, str], report: Report
+) -> Iterator[Entry]:
+    """The entries of a file in Compose's format. Values may refer to `environment` and `found`, and join the latter."""
     report.count(CHARACTERS, len(text), Place(file))
     variables = Variables(ChainMap(dict(environment), found), report)
     line = 1
@@ -35,18 +41,32 @@ def parse_dotenv(text: str, file: str, environment: Mapping[str, str], found: di
         line += match[0].count("\n")
         if "\0" in match[0] or (match["other"] or "").strip()[:1] not in ("", "#"):
             report.error(place, "can't use this line: expected NAME=VALUE, with matching quotes")
-        elif match["single"] is not None:
-            found[match["name"]] = match["single"].replace("\\'", "'")
-        elif match["double"] is not None:
-            template = _ESCAPE.sub(lambda escape: _ESCAPED.get(escape[1], escape[1]), match["double"])
-            found[match["name"]] = variables.substitute(template, place, strict=False) or ""
-        elif match["unquoted"] is not None:
-            template = _COMMENT.split(match["unquoted"], maxsplit=1)[0].strip()
-            found[match["name"]] = variables.substitute(template, place, strict=False) or ""
+        elif name := match["name"]:
+            if (value := _value(match, variables, place)) is not None:
+                found[name] = value
+            yield name, value, place
 
 
-def parse_env_file(text: str, file: str, report: Report) -> Iterator[tuple[str, str | None, Place]]:
-    """The entries of a service's `env_file`. Values are literal. A name without `=` has the value None."""
+def _value(match: re.Match[str], variables: Variables, place: Place) -> str | None:
+    """Unless the whole stack is read as in Compose, a tab also starts a comment, and fewer escapes are known."""
+    is_exact = variables.report.as_compose
+    if match["single"] is not None:
+        return match["single"].replace("\\'", "'")
+    if match["double"] is not None:
+        template = (_COMPOSE_ESCAPE if is_exact else _ESCAPE).sub(_unescaped, match["double"])
+    elif (written := match["unquoted"]) is not None:
+        template = (written.lstrip().partition(" #") if is_exact else _COMMENT.split(written, maxsplit=1))[0].strip()
+    else:
+        return None
+    return variables.substitute(template, place, strict=False) or ""
+
+
+def _unescaped(escape: re.Match[str]) -> str:
+    return chr(int(escape[1], 8)) if escape[1][0] == "0" else _ESCAPED.get(escape[1], escape[1])
+
+
+def parse_literal(text: str, file: str, report: Report) -> Iterator[Entry]:
+    """The entries of a file in Docker's format, which Compose calls `raw`."""
     report.count(CHARACTERS, len(text), Place(file))
     report.count(VALUES, text.count("\n") + 1, Place(file))
     for number, line in enumerate(text.split("\n"), start=1):
@@ -55,11 +75,29 @@ def parse_env_file(text: str, file: str, report: Report) -> Iterator[tuple[str, 
             continue
         place = Place(file, number)
         if not name or name.split() != [name]:
-            report.error(place, "expected NAME=VALUE, without export and without spaces before the =")
+            hint = "" if report.as_compose else "; for Compose's syntax, use --compose"
+            report.error(place, f"expected NAME=VALUE, without export and without spaces before the ={hint}")
             continue
         value = value.removesuffix("\r")
         if "\r" in value:
             report.warn(place, "a carriage return does not end a line; save the file with LF or CRLF line endings")
-        if _QUOTED.fullmatch(value):
-            report.warn(place, "the quotes are part of the value, as in docker stack deploy")
         yield name, value if equals else None, place
+
+
+def differences(ours: Iterable[Entry], compose: Iterable[Entry]) -> Iterator[tuple[str, str, Place]]:
+    """The name, the reason and the line of each variable that Compose reads differently."""
+    literal = {name: (value, place) for name, value, place in ours}
+    for name, (value, place) in {name: (value, place) for name, value, place in compose}.items():
+        written, line = literal.get(name, (None, place))
+        if written != value:
+            yield name, _reason(written or ""), line
+
+
+def _reason(written: str) -> str:
+    if _QUOTED.match(written.strip()):
+        return "the quotes are part of the value"
+    if written.strip().startswith(("'", '"')):
+        return "the quoted value ends with this line"
+    if " #" in written:
+        return "the # and the text after it are part of the value"
+    return "the $ is literal" if "$" in written else "the line is taken literally"

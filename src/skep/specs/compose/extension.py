@@ -14,6 +14,7 @@ ON_SERVICE = {
     )
 }
 ON_VOLUME = {EXTENSION: record({"disposable": scalar(scalars.boolean)})}
+ON_DATA = {EXTENSION: record({"encrypted": scalar(scalars.boolean)})}
 
 
 def service_options(service: Section, namespace: Namespace) -> ServiceOptions:

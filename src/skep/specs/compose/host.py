@@ -19,11 +19,13 @@ class Host:
     read: returns the content of an absolute path or of `-`, or raises OSError. It may stop once it has read more
         than FILE_BYTES_MAX.
     directory: the absolute path of the working directory.
+    exists: whether an absolute path exists. The default suits a caller that cannot tell.
     """
 
     read: Callable[[str], bytes]
     environment: Mapping[str, str] = field(repr=False)
     directory: str
+    exists: Callable[[str], bool] = lambda path: True
 
 
 def absolute(directory: str, path: str) -> str:

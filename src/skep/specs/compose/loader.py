@@ -7,13 +7,15 @@ from dataclasses import field, replace
 from functools import reduce
 
 from skep.model.dataclass import dataclass
-from skep.specs.compose.env_files import parse_dotenv, parse_env_file
+from skep.specs.compose import sops
+from skep.specs.compose.env_files import differences, parse_dotenv
 from skep.specs.compose.host import STDIN, Files, Host, absolute
-from skep.specs.compose.merge import FILE_BACKED, OBJECT_KINDS, ComposeMerger, DockerMerger
+from skep.specs.compose.merge import OBJECT_KINDS, ComposeMerger, DockerMerger
 from skep.specs.compose.report import CHARACTERS, FILES, VALUES, Place, Report
 from skep.specs.compose.schema import STACK_FILE
+from skep.specs.compose.service_files import ServiceFiles
 from skep.specs.compose.shapes import Context, Section
-from skep.specs.compose.variables import Variables
+from skep.specs.compose.variables import PROJECT_NAME, Variables
 from skep.specs.compose.yaml_tree import Node, parse
 
 CHAIN_MAX = 32
@@ -42,9 +44,10 @@ class Loader:
         self._files = files
         self._report = report
         self._profiles = set(profiles)
+        self._service_files = ServiceFiles(files, host.environment, report)
         self._is_complete = True
 
-    def load(self, names: Sequence[str], env_files: Sequence[str]) -> Section:
+    def load(self, names: Sequence[str], env_files: Sequence[str], stack: str | None) -> Section:
         """The merged project. Services outside of the active profiles are moved to its section `disabled`."""
         here = self._host.directory
         paths = [name if name == STDIN else posixpath.normpath(absolute(here, name)) for name in names]
@@ -53,8 +56,13 @@ class Loader:
         variables = self._variables(self._host.environment, directory, sources)
         if not self._profiles:
             self._profiles = {one.strip() for one in variables.values.get("COMPOSE_PROFILES", "").split(",")} - {""}
-        scope = _Scope(directory, variables)
-        project = self._project([Section(Place(), path=path) for path in paths], scope, DockerMerger(self._report))
+        variables.project = stack
+        if self._report.as_compose and (stack := stack or self._project_name(paths, variables)):
+            variables.values = {**variables.values, PROJECT_NAME: stack}
+        merger = (ComposeMerger if self._report.as_compose else DockerMerger)(self._report)
+        project = self._project([Section(Place(), path=path) for path in paths], _Scope(directory, variables), merger)
+        if self._report.as_compose and stack and variables.project is None:
+            project["name"] = stack
         if not self._is_complete:
             self._report.check()  # Every reference into an unreadable file would be one more error.
         if used := variables.implicit_used:
@@ -62,20 +70,49 @@ class Loader:
         self._apply_profiles(project)
         return project
 
+    def _project_name(self, paths: Sequence[str], variables: Variables) -> str:
+        """Compose reads the name before all else, since it is the value of a variable."""
+        name = variables.values.get(PROJECT_NAME, "")
+        for path in () if name else paths:
+            text = self._files.text(path, Place()) or ""
+            for root in self._report.in_compose(Place(), lambda *given: [parse(*given)], text, path):
+                node = root.value.get("name") if root and isinstance(root.value, dict) else None
+                if node and isinstance(node.value, str):
+                    name = variables.substitute(node.value, Place(self._files.name(path), node.line, "name")) or name
+        return name
+
     def _variables(self, environment: Mapping[str, str], directory: str, sources: list[Section]) -> Variables:
         """The environment, with defaults from the given files or else from `.env`."""
         found: dict[str, str] = {}
+        encrypted: dict[str, str] = {}
         # Docker does not read .env, so a broken one must not stop a stack that Docker deploys.
-        with nullcontext() if sources else self._report.errors_as_warnings():
+        with nullcontext() if sources or self._report.as_compose else self._report.errors_as_warnings():
             for source in sources or [Section(Place(), path=absolute(directory, ".env"))]:
-                if text := self._files.text(source["path"], source.place, required=bool(sources)):
-                    parse_dotenv(text, self._files.name(source["path"]), environment, found, self._report)
+                text = self._files.text(source["path"], source.place, required=bool(sources)) or ""
+                file = self._files.name(source["path"])
+                encrypted |= dict.fromkeys(self._read_variables(text, file, environment, found), file)
+        encrypted = {
+            n: file for n, file in encrypted.items() if environment.get(n, found[n]).startswith(sops.CIPHERTEXT)
+        }
         implicit = frozenset(() if sources else found.keys() - environment.keys())
-        return Variables({**found, **environment}, self._report, implicit)
+        return Variables({**found, **environment}, self._report, implicit, encrypted)
+
+    def _read_variables(self, text: str, file: str, environment: Mapping[str, str], found: dict[str, str]) -> list[str]:
+        """Add a file's variables to `found`, and return the names that the environment does not override."""
+        before = dict(found)
+        entries = list(parse_dotenv(text, file, environment, found, self._report))
+        if text and not self._report.as_compose:
+            theirs = self._report.in_compose(Place(file), parse_dotenv, text, file, environment, before)
+            for _, _, line in differences(entries, theirs):
+                self._report.unlike_compose(line, "a comment or an escape in this line is read differently by Compose")
+        return [name for name, value, _ in entries if value is not None and name not in environment]
 
     def _project(self, sources: list[Section], scope: _Scope, merger: ComposeMerger) -> Section:
         documents = [self._resolved(source["path"], source.place, scope) for source in sources]
-        return reduce(merger.project, documents) if documents else Section(Place())
+        project = reduce(merger.project, documents) if documents else Section(Place())
+        if self._report.as_compose:  # Docker reads a service's files before it merges, and Compose afterwards.
+            self._with_files(project, scope)
+        return project
 
     def _resolved(self, path: str, place: Place, scope: _Scope) -> Section:
         """A file with everything that it refers to."""
@@ -86,7 +123,9 @@ class Loader:
         document = self._document(path, place, scope) or Section(Place(self._files.name(path)))
         services = document.section("services")
         extended = {name: self._extended(services, name, path, scope, ()) for name in services}
-        services.update({name: self._with_files(service, scope.variables) for name, service in extended.items()})
+        services.update(extended)
+        if not self._report.as_compose:
+            self._with_files(document, scope)
         for definition in (*document.section("configs").values(), *document.section("secrets").values()):
             if "environment" in definition:
                 definition["variable_value"] = scope.variables.get(definition["environment"], definition.place)
@@ -98,6 +137,8 @@ class Loader:
         """A single file, validated."""
         file, text = self._files.name(path), self._files.text(path, place)
         root = None if text is None else parse(text, file, self._report)
+        if root and isinstance(root.value, dict) and "sops" in root.value and (kind := sops.encrypted_type(text or "")):
+            self._report.abort(Place(file), f"is encrypted by SOPS; {sops.stack_file_advice(file, kind)}")
         if root is not None and (problem := _format_problem(root)):
             self._report.error(Place(file, root.line), problem)
             root = None
@@ -105,7 +146,7 @@ class Loader:
             self._is_complete = False
             return None
         scope.variables.interpolate(root, file)
-        context = Context(self._report, scope.directory, self._host.environment.get("HOME"))
+        context = Context(self._report, scope.directory, self._host.environment.get("HOME"), self._host.exists)
         document: Section | None = context.read(STACK_FILE, root, Place(file, root.line))
         return document
 
@@ -165,34 +206,10 @@ class Loader:
             for child in (*value, *value.values()) if isinstance(value, dict) else value:
                 self._count_copy(child, place)
 
-    def _with_files(self, service: Section, variables: Variables) -> Section:
-        """Fill in `environment` and `labels` from files and variables. Docker does this before it merges files."""
-        service = service.without()
-        environment = self._with_defaults(service, "environment")
-        for name, value in list(environment.items()):
-            place = environment.at(name)
-            if value is None:
-                environment[name] = variables.get(name, place)
-                if environment[name] is None and name not in service.section("environment"):
-                    del environment[name]
-            elif not value and self._host.environment.get(name):
-                self._report.differs(place, "the empty value stays empty", "takes the value from your environment")
-        labels = self._with_defaults(service, "labels")
-        labels.update({name: "" for name, value in labels.items() if value is None})
-        service.update(environment=environment, labels=labels)
-        return service
-
-    def _with_defaults(self, service: Section, key: str) -> Section:
-        """A copy of a mapping, with the entries of its files as defaults."""
-        written = service.section(key)
-        result = written.without()
-        for source in service.get(FILE_BACKED[key], ()):
-            required = source.get("required", True) and self._is_enabled(service)
-            text = self._files.text(source["path"], source.at("path"), required=required)
-            for name, value, place in parse_env_file(text or "", self._files.name(source["path"]), self._report):
-                if name not in written:
-                    result.put(name, value, place)
-        return result
+    def _with_files(self, document: Section, scope: _Scope) -> None:
+        services = document.section("services")
+        for name, service in services.items():
+            services[name] = self._service_files.filled(service, scope.variables, is_enabled=self._is_enabled(service))
 
     def _is_enabled(self, service: Section) -> bool:
         return not service.get("profiles") or not self._profiles.isdisjoint([*service["profiles"], "*"])

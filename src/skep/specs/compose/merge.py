@@ -25,7 +25,7 @@ _STRING_MAPS = (("labels",), ("deploy", "labels"), ("sysctls",), ("logging", "op
 _ZERO_OVERRIDES = frozenset(
     {"replicas", "parallelism", "max_attempts", "retries", "scale", "cpus", "required", "soft", "hard"}
 )
-_HINT = "as in docker stack deploy; use !override to replace the earlier value"
+_HINT = "as in docker stack deploy; use !override to replace the earlier value, or --compose to merge as Compose does"
 
 
 class ComposeMerger:
@@ -92,11 +92,32 @@ class DockerMerger(ComposeMerger):
         """Merge two definitions of a service. Docker sorts the keyed lists even if only `base` has them."""
         empty_lists = [key for key, value in override.items() if value == [] and key not in base]
         merged = super().service(base, override.without(*empty_lists))
+        self._compare_variables(base, override)
         for key, identity in _DOCKER_IDENTITY.items():
             if key in base and key not in override.replaced:
                 entries = self._by(identity, base[key]) | self._by(identity, override.get(key, []))
                 merged[key] = [entries[one] for one in sorted(entries)]
+                self._compare_entries(key, base[key], override.get(key, []))
         return merged
+
+    def _compare_variables(self, base: Section, override: Section) -> None:
+        for key, files_key in FILE_BACKED.items():
+            old, new = base.section(key), override.section(key)
+            for name in (one for one in new if one in old and old[one] != new[one]):
+                if old.at(name).path and not new.at(name).path:
+                    message = f"{name} of this {files_key} overrides the {key} of an earlier stack file"
+                    self._report.unlike_compose(new.at(name), message, f"{override.place.path}.{key}.{name}")
+
+    def _compare_entries(self, key: str, old: list[Section], new: list[Section]) -> None:
+        """Warn about the earlier entries that Compose keeps beside those that replace them here."""
+        identity, by_compose = _DOCKER_IDENTITY[key], _COMPOSE_IDENTITY[key,]
+        replacements, same = {one.get(identity, ""): one for one in new}, set(map(by_compose, new))
+        for entry in old:
+            if (later := replacements.get(entry.get(identity, ""))) and by_compose(entry) not in same:
+                earlier = f"{entry.place.file}:{entry.place.line}"
+                self._report.unlike_compose(
+                    later.place, f"replaces the entry at {earlier}, which has the same {identity}"
+                )
 
     def _by(self, identity: str, entries: list[Section]) -> dict[Any, Section]:
         found: dict[Any, Section] = {}
@@ -111,6 +132,10 @@ class DockerMerger(ComposeMerger):
         for key in base:
             if key not in override:
                 self._report.warn(base.at(key), f"ignored: {override.place.file} replaces the whole definition")
+            elif (
+                isinstance(base[key], Section) and isinstance(new := override[key], Section) and base[key].keys() - new
+            ):
+                self._report.unlike_compose(override.at(key), "replaces the earlier mapping")
         return override
 
     def _entries(self, base: Section, override: Section, merge: Callable[[str, Any, Any], Any]) -> Section:
@@ -137,11 +162,13 @@ class DockerMerger(ComposeMerger):
         return merged
 
     def _value(self, old: Any, new: Any, path: Path, place: Place) -> Any:
-        if isinstance(new, Section) or path[0] in ("devices", EXTENSION):
+        if isinstance(new, Section) or path[0] in ("devices", "links", EXTENSION):
             return super()._value(old, new, path, place)
         if path[0] == "networks":
             if old and new == []:
                 self._report.warn(place, "drops the earlier aliases, as in docker stack deploy; repeat them here")
+            elif isinstance(new, list) and not set(old) <= set(new):
+                self._report.unlike_compose(place, "replaces the earlier aliases")
             return new
         may_be_empty = path[:-1] in _STRING_MAPS or (isinstance(new, int) and path[-1] in _ZERO_OVERRIDES)
         if old and not new and not may_be_empty:

@@ -41,7 +41,7 @@ _LONG = record(
         "bind": record(
             {
                 "propagation": choice(*PROPAGATIONS, checked_by_engine=True),
-                "create_host_path": ignored("the source must already exist on the node"),
+                "create_host_path": scalar(scalars.boolean),
                 "selinux": ignored(_NO_RELABELING),
                 "recursive": _NOT_SENT,
             },
@@ -70,7 +70,25 @@ def read_mount(node: Node, place: Place, context: Context) -> Section | None:
         raise ValueError(f"a {kind} mount needs a source")
     if kind == "bind" and not _WINDOWS_PATH.match(source):
         mount["source"] = context.path(source, place)
+        _note_creation(
+            mount, is_short=isinstance(node.value, str), is_local=not source.startswith("/"), context=context
+        )
     return mount
+
+
+def _note_creation(mount: Section, *, is_short: bool, is_local: bool, context: Context) -> None:
+    """Compose creates a missing source. Only a relative path is looked up here, since the engine may be elsewhere."""
+    bind, report = mount.section("bind"), context.report
+    if not bind.get("create_host_path", is_short or "bind" in mount):
+        return
+    is_missing = is_local and not context.exists(mount["source"])
+    if report.as_compose:
+        mount["create"] = True
+        if is_missing:
+            report.warn_on_swarm(mount.place, "the source is missing, and a Swarm does not create it on its nodes")
+    elif is_missing or "create_host_path" in bind:
+        missing = "is missing here, and " if is_missing else ""
+        report.unlike_compose(mount.place, f"the source {missing}must exist on the node, because it is not created")
 
 
 def _short(node: Node, place: Place, context: Context) -> Section:

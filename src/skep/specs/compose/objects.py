@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from skep.model.json import Json, JsonObject
 from skep.model.stack import StackData
+from skep.specs.compose import sops
 from skep.specs.compose.bodies import Namespace, is_external, omit_none, renamed
 from skep.specs.compose.host import Files
 from skep.specs.compose.merge import OBJECT_KINDS
@@ -106,6 +107,11 @@ def _content(kind: str, definition: Section, files: Files, report: Report) -> by
         return None
     if source == "file":
         content = files.content(definition["file"], place)
+        kind_of_file = sops.encrypted_type((content or b"").decode(errors="replace"))
+        if kind_of_file and not definition.section(EXTENSION).get("encrypted"):
+            advice = sops.file_advice(place.quote(files.name(definition["file"])), kind_of_file, "file")
+            way_past = "To pass ciphertext on, add `x-skep: {encrypted: true}`"
+            report.error(place, f"is encrypted by SOPS; {advice}. {way_past}")
     elif (text := definition["content" if source == "content" else "variable_value"]) is not None:
         content = text.encode(errors="surrogateescape")
     else:

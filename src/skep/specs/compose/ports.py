@@ -25,10 +25,11 @@ def read_ports(node: Node, place: Place, context: Context) -> list[Section]:
     for index, item in enumerate(node.value if isinstance(node.value, list) else ()):
         if isinstance(item.value, str) and not item.invalid:
             spelling = (item.value, item.plain and item.value.isdigit())  # Docker tells 80 from "80"
-            if spelling in seen:
+            if spelling in seen and not context.report.as_compose:
                 context.report.error(place.child(index, item.line), "duplicate port; remove it")
             seen.add(spelling)
-    return [port for entry in entries for port in entry]
+    ports = [port for entry in entries for port in entry]
+    return list({repr(port): port for port in ports}.values()) if context.report.as_compose else ports
 
 
 def endpoint_spec(service: Section, report: Report) -> JsonObject:

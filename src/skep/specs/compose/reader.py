@@ -3,15 +3,16 @@
 import base64
 import copy
 import hashlib
-from collections.abc import Sequence
+import re
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field, replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from skep.model.dataclass import dataclass
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents, StackData
-from skep.specs.compose import objects
+from skep.specs.compose import compose_behaviour, objects
 from skep.specs.compose.bodies import Namespace, omit_empty
 from skep.specs.compose.dependencies import dependencies
 from skep.specs.compose.host import Files, Host
@@ -22,21 +23,48 @@ from skep.specs.compose.shapes import Section
 from skep.specs.short_forms import name_fault
 
 ID_LENGTH = 25
+_DEPLOYED = ("created", "adopted", "configured", "unchanged")
+
+
+class ServiceChange(NamedTuple):
+    """A service in the plan of a deploy: its full name, its change, and the file keys of the fields that differ."""
+
+    name: str
+    change: str
+    keys: Sequence[str]
 
 
 @dataclass(frozen=True, slots=True)
 class Stack:
-    """The result of reading stack files. `swarm_only` holds the warnings that do not apply to a plain Engine."""
+    """The result of reading stack files. `swarm_only` and `occasional` are as in `Report`."""
 
     name: str
     contents: StackContents
     warnings: tuple[Fault, ...]
     project: Section = field(repr=False, compare=False)
     swarm_only: frozenset[Fault] = frozenset()
+    occasional: Mapping[Fault, str] = field(default_factory=dict)
 
-    def warnings_on(self, *, plain_engine: bool) -> tuple[Fault, ...]:
-        """The warnings that apply to a plain Engine, or else to a Swarm."""
-        return tuple(one for one in self.warnings if not (plain_engine and one in self.swarm_only))
+    def is_general(self, warning: Fault) -> bool:
+        """Whether a warning applies to every deploy on every cluster."""
+        return warning not in self.swarm_only and warning not in self.occasional
+
+    def warnings_for(self, changes: Iterable[ServiceChange], *, plain_engine: bool) -> tuple[Fault, ...]:
+        """The warnings that matter to a deploy with these changes, on a plain Engine or else on a Swarm."""
+        services = {one.name.removeprefix(f"{self.name}_"): one for one in changes if one.change in _DEPLOYED}
+        kinds = {one.change for one in services.values()}
+
+        def matters(subject: str) -> bool:
+            if "adopted" in kinds or kinds <= {"created"}:
+                return True
+            path = re.sub(r"\[\d+\].*", "", subject) + "."
+            if (name := next((one for one in services if path.startswith(f"services.{one}.")), None)) is None:
+                return bool(subject) and "created" in kinds
+            changed = (f"services.{name}.{key}." for key in services[name].keys)
+            return services[name].change == "created" or any(path.startswith(k) or k.startswith(path) for k in changed)
+
+        relevant = (one for one in self.warnings if one not in self.occasional or matters(self.occasional[one]))
+        return tuple(one for one in relevant if not (plain_engine and one in self.swarm_only))
 
     def locate(self, fault: Fault) -> Fault:
         """Add the file and line of the fault's path, or else of its closest parent in the files."""
@@ -50,22 +78,33 @@ class Stack:
 
 
 def read_stack(
-    files: Sequence[str], name: str | None, host: Host, *, env_files: Sequence[str] = (), profiles: Sequence[str] = ()
+    files: Sequence[str],
+    name: str | None,
+    host: Host,
+    *,
+    env_files: Sequence[str] = (),
+    profiles: Sequence[str] = (),
+    compose: bool = False,
 ) -> Stack:
-    """Read and merge stack files. Raises InvalidError with all errors. `name` overrides the files' top-level name."""
-    report = Report()
+    """Read and merge stack files. Raises InvalidError with all errors.
+
+    `name` overrides the files' top-level name. `compose` selects the rules of Compose over those of `docker stack`.
+    """
+    report = Report(as_compose=compose)
     if not files:
         report.abort(Place(), "no stack file was given")
     sources = Files(host, report)
-    project = Loader(host, sources, report, profiles).load(files, env_files)
+    project = Loader(host, sources, report, profiles).load(files, env_files, name)
     report.count(SERVICES, len(project.section("services")), project.at("services"))
     namespace = Namespace(_stack_name(name, project, report), project, report)
+    compose_behaviour.apply_host_names(project, report)
     depends_on = dependencies(project, report)
     awaited = {one.service for entries in depends_on.values() for one in entries if one.condition == "completed"}
     services = tuple(
         stack_service(service, namespace, entries, must_complete=service in awaited)
         for service, entries in depends_on.items()
     )
+    compose_behaviour.warn_about_restarts(project, awaited, report)
     if not services:
         report.warn(project.at("services"), "the stack has no services")
     objects.check_definitions(namespace)
@@ -76,7 +115,7 @@ def read_stack(
         objects.data_objects("secrets", namespace, sources),
     )
     report.check()
-    return Stack(namespace.stack, contents, report.warnings(), project, frozenset(report.swarm_only))
+    return Stack(namespace.stack, contents, report.warnings(), project, frozenset(report.swarm_only), report.occasional)
 
 
 def _stack_name(given: str | None, project: Section, report: Report) -> str:

@@ -1,11 +1,13 @@
 """Collects errors and warnings with their positions, and limits the work that a stack's files can cause."""
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
-from typing import NamedTuple, NoReturn
+from typing import NamedTuple, NoReturn, TypeVar
 
 from skep.model.errors import Fault, InvalidError, did_you_mean, shortened
+
+T = TypeVar("T")
 
 FAULTS_MAX = 200
 QUOTED_MAX = 200
@@ -53,9 +55,17 @@ class Place(NamedTuple):
 
 
 class Report:
-    """The errors and warnings about one stack."""
+    """The errors and warnings about one stack.
 
-    def __init__(self) -> None:
+    as_compose: the files are read by the rules of Docker Compose, instead of those of `docker stack deploy`.
+    occasional: the warnings that a deploy repeats only if it changes the value at this path. An empty path stands for
+        the deploy that creates or adopts the stack.
+    """
+
+    def __init__(self, *, as_compose: bool = False) -> None:
+        self.as_compose = as_compose
+        self.occasional: dict[Fault, str] = {}
+        self._other_reading: Report | None = None
         self._errors: dict[Fault, None] = {}
         self._warnings: dict[Fault, None] = {}
         self.swarm_only: set[Fault] = set()
@@ -87,7 +97,29 @@ class Report:
 
     def differs(self, place: Place, skep_does: str, docker_does: str) -> None:
         """Warn that Docker reads the same text differently."""
-        self.warn(place, f"{skep_does}; docker stack deploy {docker_does}, so switching between them can restart tasks")
+        if not self.as_compose:
+            message = f"{skep_does}; docker stack deploy {docker_does}, so switching between them can restart tasks"
+            self._warn_occasionally(place, message, "")
+
+    def unlike_compose(self, place: Place, skep_does: str, subject: str = "") -> None:
+        """Warn that Compose reads the same text differently. `subject` is the affected path, if not that of `place`."""
+        if not self.as_compose:
+            message = f"{skep_does}; use --compose to read the file as Compose does"
+            self._warn_occasionally(place, message, subject or place.path)
+
+    def _warn_occasionally(self, place: Place, message: str, subject: str) -> None:
+        self.warn(place, message)
+        self.occasional[place.fault(message)] = subject
+
+    def in_compose(self, place: Place, read: Callable[..., Iterable[T]], *arguments: object) -> list[T]:
+        """Call `read` with a last argument that selects Compose's rules. Its errors and warnings are dropped."""
+        other = self._other_reading = self._other_reading or Report(as_compose=True)
+        other._errors.clear()
+        try:
+            return list(read(*arguments, other))
+        except InvalidError:
+            self.unlike_compose(place, "could not be compared with Compose's reading")
+            return []
 
     def abort(self, place: Place, message: str) -> NoReturn:
         """Stop reading, with this error and all earlier ones."""

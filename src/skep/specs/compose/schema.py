@@ -129,7 +129,15 @@ _DEPENDENCY = record(
         "restart": ignored("a service is not restarted when its dependency changes"),
     }
 )
-_ENV_FILE = record({"path": path, "required": _BOOLEAN, "format": text}, required=("path",))
+
+
+def _format(node: Node, place: Place, context: Context) -> str:
+    if (name := text(node, place, context)) != "raw":
+        context.report.warn(place, "ignored: the only format is raw")
+    return name
+
+
+_ENV_FILE = record({"path": path, "required": _BOOLEAN, "format": _format}, required=("path",))
 _DEVICE = record({"source": text, "target": text, "permissions": text}, required=("source",))
 _ULIMIT = record({"soft": _INTEGER, "hard": _INTEGER}, required=("soft", "hard"))
 
@@ -174,6 +182,8 @@ _COMPOSE_KEYS: dict[str, Shape] = {
     "extends": either(shorthand("service"), record({"service": text, "file": path}, required=("service",))),
     "gpus": list_of(either(shorthand("count", _DEVICE_COUNT), _DEVICE_REQUEST), or_single=True),
     "label_file": _PATHS,
+    "container_name": text,
+    "links": list_of(shorthand("link")),
     "scale": _COUNT,
 }
 _ENGINE_KEYS: dict[str, Shape] = {
@@ -186,9 +196,8 @@ _ENGINE_KEYS: dict[str, Shape] = {
 _IGNORED_KEYS = _all_ignored(
     {
         "build": "skep does not build images; build and push the image first",
-        "container_name": "containers are named after the stack and the service",
         "expose": "services on the same network can reach all of each other's ports",
-        "links external_links": "services on the same network reach each other by name or by network alias",
+        "external_links": "services on the same network reach each other by name or by network alias",
         "oom_score_adj": "docker stack deploy does not send it either",
         "platform": "each node pulls the image for its own platform",
         "pull_policy pull_refresh_after": "use --resolve-image to control when a tag is looked up",
@@ -230,8 +239,8 @@ STACK_FILE = record(
         "services": named(SERVICE),
         "networks": named(record(_OBJECT | _DRIVER | _NETWORK), any_name=True),
         "volumes": named(record(_OBJECT | _DRIVER | extension.ON_VOLUME)),
-        "configs": named(record(_OBJECT | _DATA | {"content": text})),
-        "secrets": named(record(_OBJECT | _DATA | _DRIVER)),
+        "configs": named(record(_OBJECT | _DATA | extension.ON_DATA | {"content": text})),
+        "secrets": named(record(_OBJECT | _DATA | _DRIVER | extension.ON_DATA)),
         "models": ignored("only Docker Compose supports it"),
         **extension.ON_FILE,
     }

@@ -7,6 +7,7 @@ from skep.model.json import Json, JsonObject
 from skep.model.stack import IMAGE_LABEL, Dependency, StackService
 from skep.specs.compose import deploy
 from skep.specs.compose.bodies import Namespace, omit_empty, omit_none, renamed
+from skep.specs.compose.compose_behaviour import HOST_NAMES
 from skep.specs.compose.engine_only import engine_only
 from skep.specs.compose.extension import service_options
 from skep.specs.compose.mounts import mount_body
@@ -145,9 +146,10 @@ def _capabilities(written: list[str]) -> set[str]:
 
 def _networks(name: str, service: Section, namespace: Namespace) -> list[JsonObject]:
     attachments: list[JsonObject] = []
+    host_names = [one for one in dict.fromkeys(service.get(HOST_NAMES, ())) if one != name]
     for key, entry in (service.get("networks") or {"default": Section(service.place)}).items():
         target = namespace.name(key, namespace.use("networks", key, entry.place))
-        aliases = entry.get("aliases", []) + ([] if _BUILT_IN_NETWORK.fullmatch(target) else [name])
+        aliases = entry.get("aliases", []) + ([] if _BUILT_IN_NETWORK.fullmatch(target) else [name, *host_names])
         attachments.append({"Target": target, **omit_empty(Aliases=aliases, DriverOpts=entry.get("driver_opts"))})
     return _sorted(attachments, "Target")
 

@@ -13,6 +13,8 @@ from skep.specs.compose.yaml_tree import OVERRIDE, RESET, Node
 EXTENSION = "x-skep"
 
 _NAME = re.compile(r"[a-zA-Z0-9._-]+")
+_CAPITAL_BOOLEANS = ("True", "TRUE", "False", "FALSE")
+_DATE = re.compile(r"\d{4}-(?:0[1-9]|1[0-2])-(?:0[1-9]|[12]\d|3[01])")
 _TIMESTAMP = re.compile(r"\d{4}-\d\d?-\d\d?(?:[Tt ]\d\d?:\d\d?:\d\d?\S*)?")
 
 
@@ -63,6 +65,7 @@ class Context:
     report: Report
     directory: str
     home: str | None
+    exists: Callable[[str], bool]
 
     def read(self, shape: "Shape", node: Node, place: Place) -> Any:
         """Apply a shape. Returns None if the value is invalid or ignored."""
@@ -121,11 +124,23 @@ def text(node: Node, place: Place, context: Context) -> str:
 
 
 def literal_text(node: Node, place: Place, context: Context) -> str:
-    """The value of a variable or label. It stays as written even if it looks like a number."""
+    """The value of a variable or label. It stays as written even if it looks like a number, except in Compose."""
     written = text(node, place, context)
+    if node.plain and context.report.as_compose:
+        return _compose_spelling(written)
+    if node.plain and written in _CAPITAL_BOOLEANS:
+        context.report.unlike_compose(place, "the unquoted true or false keeps its capitals")
     if node.plain and (go_spelling(written) != written or _TIMESTAMP.fullmatch(written)):
-        context.report.differs(place, "the value is kept as written", "reformats an unquoted number or date")
+        context.report.differs(
+            place, "the value is kept as written", "and --compose reformat an unquoted number or date"
+        )
     return written
+
+
+def _compose_spelling(written: str) -> str:
+    if _DATE.fullmatch(written):
+        return f"{written} 00:00:00 +0000 UTC"
+    return written.lower() if written in _CAPITAL_BOOLEANS else go_spelling(written)
 
 
 def path(node: Node, place: Place, context: Context) -> str:
@@ -196,7 +211,10 @@ def record(fields: Mapping[str, Shape], *, required: tuple[str, ...] = (), lenie
                 if child.value is not None or child.tag == RESET:
                     context.read_into(section, key, fields[key], child)
             elif key == EXTENSION:
-                report.error(place.child(key, child.line), "belongs on a service, a top-level volume or the file")
+                report.error(
+                    place.child(key, child.line),
+                    "belongs on a service, a top-level volume, config or secret, or the file",
+                )
             elif not key.startswith("x-"):
                 tell, message = (report.warn, "ignored: unknown key") if lenient else (report.error, "unknown key")
                 tell(place.child(key, child.line), message + report.suggest(key, fields))

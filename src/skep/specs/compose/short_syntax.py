@@ -1,31 +1,70 @@
 """Shapes for values with a syntax of their own, such as commands and host entries."""
 
 import re
+from contextlib import suppress
 
 from skep.specs.compose import scalars
-from skep.specs.compose.report import VALUES, Place
+from skep.specs.compose.report import VALUES, Place, Report
 from skep.specs.compose.shapes import Context, Section, list_of, pairs, scalar, shorthand, text
 from skep.specs.compose.yaml_tree import Node
 
 _QUOTED = r"""'([^']*+)'|"((?:[^"\\]++|\\.)*+)"|\\(.)"""
 _WORD = re.compile(rf"""#[^\n]*|(?P<word>(?:[^ \t\r\n'"\\]+|{_QUOTED})+)|(?P<unclosed>['"\\])""", re.DOTALL)
 _QUOTED_PART = re.compile(_QUOTED, re.DOTALL)
+_SUBSTITUTION = r"\$\((?:[^()\\]++|\\.)*+\)"
+_COMPOSE_WORD = re.compile(
+    rf"""(?P<word>(?:{_SUBSTITUTION}|`[^`]*+`|[^ \t\r\n'"\\`();&|<>$]++|\$|{_QUOTED})++)"""
+    r"""|(?P<operator>[;&|<>])|(?P<unclosed>['"\\`()])""",
+    re.DOTALL,
+)
+_COMPOSE_PART = re.compile(f"{_QUOTED}|{_SUBSTITUTION}", re.DOTALL)
+_READ_DIFFERENTLY = re.compile(r"[\\#`(;&|<>]")
 _BACKSLASH = re.compile(r"\\(.)", re.DOTALL)
 _OCTAL = re.compile(r"(?:0o)?[0-7]{1,5}")
 
 
 def command(node: Node, place: Place, context: Context) -> list[str]:
-    """Split a command as google/shlex does. Python's shlex treats backslashes and `#` differently."""
-    line = text(node, place, context)
-    context.report.count(VALUES, sum(map(line.count, "'\"\\#")), place)
+    """Split a command. Neither Docker nor Compose does it as a shell or Python's shlex would."""
+    line, report = text(node, place, context), context.report
+    report.count(VALUES, sum(map(line.count, "'\"\\#")), place)
+    if report.as_compose:
+        return _compose_words(line, place, report)
     words = []
     for match in _WORD.finditer(line):
-        context.report.count(VALUES, 1, place)
+        report.count(VALUES, 1, place)
         if match["unclosed"]:
             raise ValueError("has an unclosed quote or ends with a backslash")
         if match["word"]:
             words.append(_QUOTED_PART.sub(_unquoted, match["word"]))
+    with suppress(ValueError):  # a command that Compose refuses was not written for it
+        if _READ_DIFFERENTLY.search(line) and report.in_compose(place, _compose_words, line, place) != words:
+            report.unlike_compose(
+                place, "Compose splits this command differently at \\ # ` $( ; & | < or >; write a list"
+            )
     return words
+
+
+def _compose_words(line: str, place: Place, report: Report) -> list[str]:
+    """Split as mattn/go-shellwords does."""
+    words = []
+    for match in _COMPOSE_WORD.finditer(line):
+        report.count(VALUES, 1, place)
+        if match["unclosed"]:
+            raise ValueError("has an unclosed quote or a stray parenthesis, or ends with a backslash")
+        if match["operator"]:
+            report.warn(place, "the command ends at the first unquoted ; & | < or >, as in Compose; use sh -c")
+            break
+        word = _COMPOSE_PART.sub(_compose_unquoted, match["word"])
+        if not (word[:1].isdigit() and line.startswith(">", match.end())):
+            words.append(word)
+    return words
+
+
+def _compose_unquoted(match: re.Match[str]) -> str:
+    if match[1] is not None:
+        return match[1]
+    inner = match[0] if match[2] is None else match[2]
+    return _BACKSLASH.sub(lambda escape: {"n": "\n", "t": "\t"}.get(escape[1], escape[1]), inner)
 
 
 def _unquoted(match: re.Match[str]) -> str:

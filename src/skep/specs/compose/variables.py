@@ -5,15 +5,18 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from skep.model.errors import shortened
+from skep.specs.compose import sops
 from skep.specs.compose.report import CHARACTERS, QUOTED_MAX, VALUES, Place, Report
 from skep.specs.compose.yaml_tree import Node
 
 NESTING_MAX = 16
+PROJECT_NAME = "COMPOSE_PROJECT_NAME"
 
 _NAME = r"[_a-zA-Z][_a-zA-Z0-9]*+"
 _REFERENCE = re.compile(rf"\$(?:(?P<escape>\$)|(?P<bare>{_NAME})|\{{(?P<braced>{_NAME})(?:\}}|(?P<operator>:?[-?+])))?")
 _BARE_OPERATOR = re.compile(r"(:?[-?])([^}]*)")
 _BRACES = re.compile(r"\$\$|\$\{|\}")
+_COMPOSE_BRACES = re.compile(r"\{.|\}", re.DOTALL)
 _INVALID = "invalid variable reference; write $$ for a literal $"
 
 
@@ -22,12 +25,16 @@ class Variables:
     """The variables of a project.
 
     implicit: the names that come from a `.env` file, which Docker would not read.
-    implicit_used: the first use of each of them.
+    encrypted: the file of each variable whose value SOPS has encrypted.
+    project: the value that Compose gives COMPOSE_PROJECT_NAME, if it is known.
+    implicit_used: the first use of each implicit variable.
     """
 
     values: Mapping[str, str] = field(repr=False)
     report: Report
     implicit: frozenset[str] = frozenset()
+    encrypted: Mapping[str, str] = field(default_factory=dict)
+    project: str | None = None
     implicit_used: dict[str, Place] = field(default_factory=dict)
     _reported_unset: set[str] = field(default_factory=set)
 
@@ -36,6 +43,10 @@ class Variables:
         value = self.values.get(name)
         if value:
             self.report.count(CHARACTERS, len(value), place)
+        if file := self.encrypted.get(name):
+            self.report.error(place, f"variable {name} is encrypted by SOPS; {sops.variables_advice(file)}")
+        if name == PROJECT_NAME and (value is None or self.project not in (None, value)):
+            self.report.unlike_compose(place, f"{PROJECT_NAME} is not the stack's name")
         if name in self.implicit:
             self.implicit_used.setdefault(name, place)
         return value
@@ -62,7 +73,7 @@ class Variables:
     def substitute(self, template: str, place: Place, *, strict: bool = True) -> str | None:
         """Replace the variables in a text, or return None after an error. Unless `strict`, a stray `$` is literal."""
         self.report.count(VALUES, template.count("$"), place)
-        return _joined(self._pieces(template, place, 0 if strict else 1))
+        return _joined(self._pieces(template, place, 0 if strict and not self.report.as_compose else 1))
 
     def _pieces(self, text: str, place: Place, depth: int) -> Iterator[str | None]:
         """The pieces of the result. None stands for an error. Docker's quirks apply only at depth 0."""
@@ -74,12 +85,16 @@ class Variables:
             position = match.end()
             name, operator, argument = match["bare"] or match["braced"], match["operator"] or "", ""
             if not name:
-                is_literal = bool(match["escape"] or depth)
+                is_invalid = self.report.as_compose and text.startswith("{", position)
+                is_literal = bool(match["escape"] or (depth and not is_invalid))
                 stray |= not is_literal
                 yield "$" if is_literal else ""
                 continue
-            if stray:  # Docker forgets the error if a valid reference follows.
-                self.report.warn(place, "a $ that starts no variable is dropped, as in Docker; write $$ to keep it")
+            if stray and not self.report.as_compose:  # Docker forgets the error if a valid reference follows.
+                self.report.warn(
+                    place,
+                    "a $ that starts no variable is dropped, as in Docker but not with --compose; write $$ to keep it",
+                )
                 stray = False
             if operator:
                 end = self._closing_brace(text, position, place)
@@ -90,24 +105,35 @@ class Variables:
                 argument, position = text[position:end], end + 1
             elif match["bare"] and not depth and (tail := _BARE_OPERATOR.match(text, position)):
                 operator, argument, position = tail[1], tail[2].replace("$", "$$"), tail.end()
-                self.report.warn(place, f"$NAME{operator}… means ${{NAME{operator}…}}, as in Docker; add braces")
+                self.report.warn(
+                    place,
+                    f"$NAME{operator}… means ${{NAME{operator}…}}, as in Docker but not with --compose; add braces",
+                )
             value = self._evaluate(name, operator, argument, place, depth)
             if match["operator"] and not depth and self._docker_value(name, operator, argument) not in (None, value):
                 self.report.differs(place, f"${{{name}{operator}…}} is read as in Compose", "computes another value")
             yield value
         if stray:
-            self.report.error(place, _INVALID)
+            self.report.error(place, _INVALID + ("" if self.report.as_compose else ", or use --compose"))
         yield None if stray else text[position:]
 
     def _closing_brace(self, text: str, start: int, place: Place) -> int:
-        """The index of the matching brace. If the braces are unbalanced, the first one, as in Docker."""
+        """The index of the brace that ends a reference. Compose also pairs the braces that start no reference."""
+        if self.report.as_compose:
+            return self._matching(_COMPOSE_BRACES, text, start, place, text.rfind("}", start))
+        end = self._matching(_BRACES, text, start, place, text.find("}", start))
+        if "{" in text[start:end].replace("${", ""):
+            self.report.unlike_compose(place, "a { inside ${…} does not pair with a }, so the reference ends early")
+        return end
+
+    def _matching(self, braces: re.Pattern[str], text: str, start: int, place: Place, unbalanced: int) -> int:
         level = 1
-        for match in _BRACES.finditer(text, start):
+        for match in braces.finditer(text, start):
             self.report.count(VALUES, 1, place)
-            level += {"${": 1, "}": -1}.get(match[0], 0)
+            level += -1 if match[0] == "}" else "{" in match[0]
             if level == 0:
                 return match.start()
-        return text.find("}", start)
+        return unbalanced
 
     def _evaluate(self, name: str, operator: str, argument: str, place: Place, depth: int) -> str | None:
         value = self.get(name, place)

@@ -71,7 +71,7 @@ export interface Condition {
   sinceSeconds: number;
 }
 
-export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "LoginFailed" | "RolledBack" | "Unreachable" | "Unowned" | "Complete" | "Drifted";
+export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "LoginFailed" | "RolledBack" | "Unreachable" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted";
 
 export interface DeleteBody {
   files: Array<FileBody>;
@@ -488,6 +488,7 @@ export interface StackDeployBody {
   resolveImage?: "always" | "changed" | "never";
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
+  compose?: boolean;
   registryAuth?: Record<string, string> | null;
   why?: string;
   ifGeneration?: number | null;
@@ -517,6 +518,7 @@ export interface StackPlanBody {
   resolveImage?: "always" | "changed" | "never";
   rollbackOnFailure?: boolean;
   cachedImages?: boolean;
+  compose?: boolean;
 }
 
 export interface StackPlanResult {

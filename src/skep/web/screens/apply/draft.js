@@ -40,6 +40,7 @@ export class Draft {
   directory = "";
   adopt = false;
   prune = false;
+  compose = false;
   /** @type {Attachment[]} */
   files = [];
   #opened = { text: "", generation: 0 };
@@ -124,6 +125,7 @@ export class Draft {
       cluster: this.cluster,
       adopt: this.adopt,
       prune: this.prune,
+      compose: this.compose,
     };
     const { plan, warnings } = /** @type {StackPlanResult} */ (
       await send("POST", `${path}/plan`, { ...body, cachedImages })

@@ -32,16 +32,17 @@ export function optionFields(draft, addFiles) {
     h("div", { class: "stack-files" }, h("p", null, "Configs, secrets and env files"), files, addFiles),
   );
   const prune = checkbox(draft, "prune", "Prune services that are not in the file");
+  const compose = checkbox(draft, "compose", "Read the file as Docker Compose does (--compose)");
   const adopt = checkbox(draft, "adopt", "Adopt what already runs");
   /** @type {Attachment[]} */
   let listed = [];
   const refresh = () => {
-    forStacks.hidden = prune.hidden = !isStackFile(draft.text);
+    forStacks.hidden = prune.hidden = compose.hidden = !isStackFile(draft.text);
     name.placeholder = stackNameIn(draft.text) || "Required";
     if (listed !== draft.files) files.replaceChildren(...draft.files.map((file) => fileRow(draft, file, addFiles)));
     listed = draft.files;
   };
-  return { element: h("div", { class: "apply-options" }, forStacks, adopt, prune), refresh };
+  return { element: h("div", { class: "apply-options" }, forStacks, adopt, prune, compose), refresh };
 }
 
 /**
@@ -61,7 +62,7 @@ function textField(draft, field, label, input) {
 
 /**
  * @param {Draft} draft
- * @param {"adopt" | "prune"} field
+ * @param {"adopt" | "prune" | "compose"} field
  * @param {string} label
  */
 function checkbox(draft, field, label) {

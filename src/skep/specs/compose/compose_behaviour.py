@@ -1,0 +1,62 @@
+"""The settings that only Compose acts on: further host names, and a missing `restart`."""
+
+import posixpath
+from collections.abc import Collection
+
+from skep.model.errors import shortened
+from skep.specs.compose.report import QUOTED_MAX, Report
+from skep.specs.compose.shapes import Section
+
+HOST_NAMES = "host_names"
+"""In a service: its further names on all of its networks."""
+
+
+def apply_host_names(project: Section, report: Report) -> None:
+    """Turn `container_name` and `links` into host names and dependencies, or warn that they are ignored."""
+    services = project.section("services")
+    for name, service in services.items():
+        own = service.get("container_name")
+        if own and report.as_compose:
+            service[HOST_NAMES] = [*service.get(HOST_NAMES, ()), own]
+        elif own and own != name:
+            report.unlike_compose(
+                service.at("container_name"),
+                "ignored: it does not resolve as a host name, unless it is also a network alias",
+                f"services.{name}.networks",
+            )
+        for link in service.get("links", ()):
+            _link(service, link, services, report)
+
+
+def _link(service: Section, link: Section, services: Section, report: Report) -> None:
+    target, _, alias = link["link"].partition(":")
+    if not report.as_compose:
+        report.unlike_compose(link.place, "ignored: services reach each other only by name or by network alias")
+        return
+    service["depends_on"] = service.section("depends_on").without()
+    if target not in service["depends_on"]:
+        service["depends_on"].put(target, Section(link.place), link.place)
+    if alias and target in services:
+        services[target][HOST_NAMES] = [*services[target].get(HOST_NAMES, ()), alias]
+
+
+def warn_about_restarts(project: Section, awaited: Collection[str], report: Report) -> None:
+    """Name the services that may count on Compose's default, which never restarts a container.
+
+    Most services of most stack files have no restart policy and never exit. So this takes a hint: a command of the
+    service's own, a `restart` on another service, or the file's name.
+    """
+    services = project.section("services")
+    has_restart = any("restart" in service for service in services.values())
+    names = [
+        name
+        for name, service in services.items()
+        if name not in awaited and service.keys().isdisjoint({"restart", "deploy"})
+        if has_restart
+        or service.keys() & {"command", "entrypoint"}
+        or "compose" in posixpath.basename(service.place.file)
+    ]
+    if names:
+        listed = shortened(", ".join(names), QUOTED_MAX)
+        message = f"without `restart`, a service is started again even after exit code 0 ({listed})"
+        report.unlike_compose(services[names[0]].place, message, f"services.{names[0]}.restart")

@@ -1,0 +1,72 @@
+"""Fills in a service's `environment` and `labels` from `env_file`, `label_file` and the project's variables."""
+
+from collections.abc import Iterable, Mapping
+
+from skep.model.dataclass import dataclass
+from skep.specs.compose import sops
+from skep.specs.compose.env_files import Entry, differences, parse_dotenv, parse_literal
+from skep.specs.compose.host import Files
+from skep.specs.compose.merge import FILE_BACKED
+from skep.specs.compose.report import Report
+from skep.specs.compose.shapes import Section
+from skep.specs.compose.variables import Variables
+
+_CHOICES = {
+    "environment": "use --compose to read it as Compose does, or give the file `format: raw` to keep it",
+    "labels": "use --compose to read it as Compose does",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class ServiceFiles:
+    """Reads the files of services. `shell` holds the variables that `docker stack deploy` would see."""
+
+    files: Files
+    shell: Mapping[str, str]
+    report: Report
+
+    def filled(self, service: Section, variables: Variables, *, is_enabled: bool) -> Section:
+        """A copy of the service. One that no active profile includes may lack its files."""
+        environment = self._with_defaults(service, "environment", variables.values, is_enabled)
+        for name, value in list(environment.items()):
+            place = environment.at(name)
+            if value is None:
+                environment[name] = variables.get(name, place)
+                if environment[name] is None and name not in service.section("environment"):
+                    del environment[name]
+            elif not value and self.shell.get(name):
+                self.report.differs(place, "the empty value stays empty", "takes the value from your environment")
+        labels = self._with_defaults(service, "labels", {}, is_enabled)
+        labels.update({name: "" for name, value in labels.items() if value is None})
+        service = service.without(*FILE_BACKED.values()) if self.report.as_compose else service.without()
+        service.update(environment=environment, labels=labels)
+        return service
+
+    def _with_defaults(self, service: Section, key: str, variables: Mapping[str, str], is_enabled: bool) -> Section:
+        """A copy of a mapping, with the entries of its files as defaults."""
+        written, found = service.section(key), dict[str, str]()
+        result, sources = written.without(), service.get(FILE_BACKED[key], ())
+        own = {name: value for name, value in written.items() if value is not None and key == "environment"}
+        known = {**own, **variables} if sources else {}
+        for source in sources:
+            file, place = self.files.name(source["path"]), source.at("path")
+            text = self.files.text(source["path"], place, required=source.get("required", True) and is_enabled) or ""
+            entries: Iterable[Entry] = ()
+            if source.get("format") == "raw":
+                entries = list(parse_literal(text, file, self.report))
+                found |= {name: value for name, value, _ in entries if value is not None}
+            elif is_enabled and (kind := sops.encrypted_type(text)):
+                advice = sops.file_advice(place.quote(file), kind, FILE_BACKED[key])
+                self.report.error(place, f"is encrypted by SOPS; {advice}. To pass ciphertext on, add `format: raw`")
+            elif self.report.as_compose:
+                entries = parse_dotenv(text, file, known, found, self.report)
+            else:
+                entries = list(parse_literal(text, file, self.report))
+                theirs = self.report.in_compose(place, parse_dotenv, text, file, known, found)
+                for name, reason, line in differences(entries, theirs):
+                    if name not in written and is_enabled:
+                        self.report.warn(line, f"{reason}, as in docker stack deploy; {_CHOICES[key]}")
+            for name, value, line in entries:
+                if name not in written:
+                    result.put(name, value, line)
+        return result
