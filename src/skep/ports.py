@@ -309,6 +309,12 @@ class Process(Protocol):
     async def result(self) -> ExecResult:
         """The exit code. Call it after the end of the output."""
 
+    async def hang_up(self) -> bool:
+        """Send SIGHUP if the command has a terminal, as sshd does. Returns whether the command is seen to have ended.
+
+        Call it after disconnecting, which closes the input of any other command. Raises no SkepError.
+        """
+
 
 Attach = Callable[[ExecTarget, Process], Awaitable[None]]
 """Connects a client to a process until its output ends. Raises DisconnectedError if the client is gone earlier."""

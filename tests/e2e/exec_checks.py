@@ -1,14 +1,16 @@
 """Checks of `skep exec` that must hold on every kind of cluster. `name` is a running replica of the example image."""
 
 import os
+import re
 import shlex
 import subprocess
 from hashlib import sha256
 from tempfile import TemporaryFile
 
+from skep.controller.exec_sessions import LEFT_RUNNING
 from tests.cli.terminal import ESC, Terminal
 from tests.e2e.skep import SKEP, Skep
-from tests.e2e.waiting import WITHIN_S
+from tests.e2e.waiting import WITHIN_S, eventually
 
 
 def shell(skep: Skep, name: str) -> Terminal:
@@ -18,9 +20,12 @@ def shell(skep: Skep, name: str) -> Terminal:
     return terminal
 
 
+def outcomes(skep: Skep) -> list[str]:
+    return [event["message"].partition(": ")[2] for event in skep.read("events") if event["reason"] == "ExecEnded"]
+
+
 def last_outcome(skep: Skep) -> str:
-    ended = [event["message"] for event in skep.read("events") if event["reason"] == "ExecEnded"]
-    return str(ended[-1].partition(": ")[2]) if ended else ""
+    return "".join(outcomes(skep)[-1:])
 
 
 def pipes_carry_binary_data(skep: Skep, name: str, size: int) -> None:
@@ -89,9 +94,27 @@ def full_screen_programs_work(skep: Skep, name: str) -> None:
     assert last_outcome(skep) == "exit code 130"
 
 
+def a_shell_ends_with_its_client(skep: Skep, name: str) -> None:
+    """A program that has left the terminal stays, and so do other sessions and a command without a terminal."""
+
+    def sleeping() -> set[str]:
+        return set(re.findall(r"root +sleep (70\d)$", skep.run("exec", name, "ps", text=""), re.MULTILINE))
+
+    with shell(skep, name) as other:
+        other.type("sleep 701\r")
+        with shell(skep, name) as terminal:
+            terminal.type("setsid sleep 702 &\rsleep 703\r")
+            eventually(sleeping, {"701", "702", "703"})
+        eventually(sleeping, {"701", "702"})
+        eventually(lambda: "the client disconnected" in outcomes(skep), True)
+        with Terminal([SKEP, "exec", "-T", name, "sleep", "704"], skep.environment, 100, 30):
+            eventually(sleeping, {"701", "702", "704"})
+        eventually(lambda: last_outcome(skep), f"the client disconnected{LEFT_RUNNING}")
+
+
 def a_shell_ends_with_the_server(skep: Skep, name: str) -> None:
     for end, reason, outcome in (
-        (skep.kill, b"it stopped", "the server stopped unexpectedly"),
+        (skep.kill, b"it stopped", f"the server stopped unexpectedly{LEFT_RUNNING}"),
         (skep.stop, b"it is shutting down", "the server closed the session"),
     ):
         with shell(skep, name) as terminal:
@@ -101,7 +124,7 @@ def a_shell_ends_with_the_server(skep: Skep, name: str) -> None:
             assert (terminal.exit_code(), terminal.is_restored) == (125, True)
             assert reason in terminal.output
         skep.start()
-        assert last_outcome(skep) == outcome
+        assert last_outcome(skep) in (outcome, outcome + LEFT_RUNNING)  # a busy host may outlast the shutdown's grace
         skep.await_converged()
     assert "Traceback" not in skep.log.read_text()
 
@@ -111,4 +134,5 @@ def everything_works(skep: Skep, name: str) -> None:
     either_end_of_a_pipe_may_stop_early(skep, name)
     options_and_exit_codes_match_docker(skep, name)
     full_screen_programs_work(skep, name)
+    a_shell_ends_with_its_client(skep, name)
     a_shell_ends_with_the_server(skep, name)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from skep.controller.exec_sessions import LEFT_RUNNING
 from tests.e2e import exec_checks
 from tests.e2e.conftest import MakeSkep
 from tests.e2e.exec_checks import last_outcome, shell
@@ -106,4 +107,4 @@ def test_a_shell_ends_when_its_node_dies(swarm: World) -> None:
         swarm.skep.engine.docker("kill", *(machine.name for machine in swarm.machines("workers")))
         assert (terminal.exit_code(), terminal.is_restored) == (125, True)
         assert f"skep: the connection to node {replica['node']} failed" in terminal.text
-    assert last_outcome(swarm.skep) == f"the connection to node {replica['node']} failed"
+    assert last_outcome(swarm.skep) == f"the connection to node {replica['node']} failed{LEFT_RUNNING}"

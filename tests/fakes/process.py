@@ -34,5 +34,9 @@ class EchoProcess:
     async def resize(self, rows: int, columns: int) -> None:
         self.size = rows, columns
 
+    async def hang_up(self) -> bool:
+        """Without a terminal, it stands for a command that ignores the end of its input."""
+        return self.request.tty
+
     async def result(self) -> ExecResult:
         return ExecResult(3)

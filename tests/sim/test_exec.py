@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.control_plane import ControlPlane
-from skep.controller.exec_sessions import SESSIONS_MAX
+from skep.controller.exec_sessions import LEFT_RUNNING, SESSIONS_MAX
 from skep.controller.node_engines import NoNodeEndpointError
 from skep.model.engine import StaticCluster
 from skep.model.errors import DisconnectedError, NotFoundError, RefusedError, RejectedError, UnavailableError
@@ -99,14 +99,23 @@ def test_events_show_who_and_the_outcome_but_no_secret() -> None:
         ):
             with pytest.raises(type(error)):
                 await core.exec("db.2", REQUEST, "bob", attach(0, error))
-        events = await exec_events(core)
+        events = [event.replace(LEFT_RUNNING, "…") for event in await exec_events(core)]
         assert events[::2] == ["db.1 on farm by ann started", *["db.2 on farm by bob started"] * 3]
         assert events[1::2] == [
             "db.1 on farm by ann ended after 1 min: exit code 3",
-            "db.2 on farm by bob ended after 0 s: the client disconnected",
-            "db.2 on farm by bob ended after 0 s: the engine refused the command",
-            "db.2 on farm by bob ended after 0 s: the connection to node farm failed",
+            "db.2 on farm by bob ended after 0 s: the client disconnected…",
+            "db.2 on farm by bob ended after 0 s: the engine refused the command…",
+            "db.2 on farm by bob ended after 0 s: the connection to node farm failed…",
         ]
+
+    on_clusters(body)
+
+
+def test_a_terminal_is_hung_up_when_its_client_leaves() -> None:
+    async def body(sim: Simulation, core: ControlPlane) -> None:
+        with pytest.raises(DisconnectedError):
+            await core.exec("db", replace(REQUEST, tty=True), "ann", attach(0, DisconnectedError("the client left")))
+        assert (await exec_events(core))[-1].endswith(": the client left")
 
     on_clusters(body)
 

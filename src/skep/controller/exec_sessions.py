@@ -10,9 +10,12 @@ from skep.controller.replica_views import lasting
 from skep.controller.repository import EventLog
 from skep.model.errors import DisconnectedError, InvalidError, RefusedError, SkepError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult, ExecTarget
-from skep.ports import Attach, Clock, RunsCommands, can
+from skep.model.spec import Key
+from skep.ports import Attach, Clock, Process, RunsCommands, can
 
 STARTED, ENDED = "ExecStarted", "ExecEnded"
+
+LEFT_RUNNING = "; the command may still be running"
 
 SESSIONS_MAX = 128
 """Open sessions. Each takes up to three file descriptors, and some hosts allow a process only 1024."""
@@ -34,7 +37,7 @@ class ExecSessions:
         for event in events:
             if event.reason == STARTED and event.message.partition(" in ")[0] not in ended:
                 title = event.message.rpartition(" started")[0]
-                self._events.report(event.key, ENDED, f"{title} ended: the server stopped unexpectedly")
+                self._events.report(event.key, ENDED, f"{title} ended: the server stopped unexpectedly{LEFT_RUNNING}")
 
     async def run(self, name: str, request: ExecRequest, who: str, attach: Attach) -> ExecResult:
         """Run a command in a running replica of that name. `attach` relays its input and output until the end."""
@@ -44,13 +47,15 @@ class ExecSessions:
             raise UnavailableError(f"{SESSIONS_MAX} exec sessions are open, which is the limit: close one first")
         title = f"exec {self._rng.getrandbits(32):08x} in {replica.name} on {replica.node_name} by {who}"
         started_s, outcome = self._clock.monotonic_s(), "the session was interrupted"
+        unfinished: Process | None = None
         self._open += 1
         try:
             self._events.report(key, STARTED, f"{title} started{' with a terminal' if request.tty else ''}")
             await self._events.flush()
             async with engine.exec(replica.container, request) as process:
+                unfinished = process
                 await attach(ExecTarget(replica.name, replica.node_name, replica.container), process)
-                result = await process.result()
+                result, unfinished = await process.result(), None
             outcome = f"exit code {result.code}" + (f", {result.error}" if result.error else "")
         except UnavailableError as error:
             outcome = f"the connection to node {replica.node_name} failed"
@@ -60,11 +65,18 @@ class ExecSessions:
             raise
         finally:
             self._open -= 1
-            self._events.report(
-                key, ENDED, f"{title} ended after {lasting(self._clock.monotonic_s() - started_s)}: {outcome}"
-            )
-            await self._events.flush()
+            text = f"{title} ended after {lasting(self._clock.monotonic_s() - started_s)}: {outcome}"
+            await self._end(key, text, unfinished)
         return result
+
+    async def _end(self, key: Key, text: str, unfinished: Process | None) -> None:
+        """The event is recorded even if a shutdown cancels the hang-up."""
+        has_ended = False
+        try:
+            has_ended = unfinished is None or await unfinished.hang_up()
+        finally:
+            self._events.report(key, ENDED, text if has_ended else text + LEFT_RUNNING)
+            await self._events.flush()
 
     async def _choose(self, name: str) -> tuple[Replica, RunsCommands]:
         """Return the first running replica whose engine has an endpoint, or raise the error of the first."""

@@ -1,6 +1,7 @@
 """Runs a command in a container, as `docker exec` does. Implements ports.Process."""
 
 import asyncio
+import secrets
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
 from urllib.parse import quote
@@ -22,6 +23,29 @@ STOP_CHECKS, STOP_CHECK_S = 10, 0.2
 EXIT_CHECK_S = 0.4
 LAST_OUTPUT_BYTES = 4 * 1024 * 1024
 """More than the engine buffers for one command, which is about 1 MB."""
+
+HANG_UP_S = 10.0
+"""The timeout for a hang-up. Its client may be waiting for an error, which is often that the node is gone."""
+
+MARK = "SKEP_SESSION"
+"""A variable that identifies a terminal's command in its container, where the engine's PID means nothing."""
+
+_HANG_UP = """
+for process in /proc/[0-9]*; do
+  pid=${process#/proc/}
+  read -r stat <$process/stat || continue
+  stat=${stat##*) ? }
+  [ "${stat%% *}" = 0 ] || [ $pid = "$2" ] || continue
+  while read -r line || [ -n "$line" ]; do
+    case $line in *"$1"*) kill -HUP -$pid; kill -CONT -$pid; exit;; esac
+  done <$process/environ
+done
+"""
+"""Signals the process group of the command with the mark $1. The Engine API has no call for that.
+
+Descendants inherit the mark, and must survive under nohup or tmux. The command itself has no parent in the container,
+or has the engine's PID $2 if the container shares the host's processes. `read` drops the NULs between variables.
+"""
 
 _NOT_FOUND_TEXTS = ("executable file not found", ": stat ")
 _STOPPED = ExecResult(KILLED, "the container stopped")
@@ -45,13 +69,14 @@ class _Container(msgspec.Struct, rename="pascal"):
 
 @asynccontextmanager
 async def run_exec(http: Connection, container: str, request: ExecRequest) -> AsyncIterator["DockerProcess"]:
-    """Start the command. Leaving the block disconnects from it; the Engine API cannot stop it."""
+    """Start the command. Leaving the block disconnects from it, but does not stop it."""
+    mark = f"{MARK}={secrets.token_hex(8)}" if request.tty else ""
     what, has_size = f"exec in container {container[:12]}", request.tty and request.rows and request.columns
     terminal: JsonObject = {"Tty": request.tty, "ConsoleSize": [request.rows, request.columns] if has_size else None}
     body: JsonObject = {
         **terminal,
         "Cmd": list(request.command),
-        "Env": list(request.env),
+        "Env": [*request.env, mark] if mark else list(request.env),
         "User": request.user,
         "WorkingDir": request.workdir,
         "AttachStdin": request.stdin,
@@ -63,7 +88,7 @@ async def run_exec(http: Connection, container: str, request: ExecRequest) -> As
     )
     path = f"exec/{quote(created.id, safe='')}"
     stream = await http.upgrade(what, f"{path}/start", terminal)
-    process = DockerProcess(http, stream, container, path, tty=request.tty)
+    process = DockerProcess(http, stream, container, path, request.user, mark)
     saving = asyncio.create_task(process.save_last_output())
     try:
         if has_size:
@@ -76,10 +101,11 @@ async def run_exec(http: Connection, container: str, request: ExecRequest) -> As
 
 
 class DockerProcess:
-    """A started exec. `path` is its path in the Engine API."""
+    """A started exec. `path` is its path in the Engine API. Only a command with a terminal has a `mark`."""
 
-    def __init__(self, http: Connection, stream: RawStream, container: str, path: str, *, tty: bool) -> None:
-        self._http, self._stream, self._container, self._path, self._tty = http, stream, container, path, tty
+    def __init__(self, http: Connection, stream: RawStream, container: str, path: str, user: str, mark: str) -> None:
+        self._http, self._stream, self._container, self._path = http, stream, container, path
+        self._user, self._mark, self._tty = user, mark, bool(mark)
         self._channel, self._frame_left = STDOUT, 0
         self._last_input = b""
         self._has_output = False
@@ -174,6 +200,20 @@ class DockerProcess:
         if state.running or state.exit_code is None:
             raise UnavailableError(f"{self._http.endpoint} closed the connection while the command was running")
         return ExecResult(state.exit_code)
+
+    async def hang_up(self) -> bool:
+        with suppress(SkepError, TimeoutError):
+            async with asyncio.timeout(HANG_UP_S):
+                if self._tty and (state := await self._inspect()) and state.running:
+                    request = ExecRequest(("sh", "-c", _HANG_UP, "sh", self._mark, str(state.pid)), user=self._user)
+                    async with run_exec(self._http, self._container, request) as signalling:
+                        while await signalling.read():
+                            pass
+                for _ in range(STOP_CHECKS):
+                    if not await self._is_running():
+                        return True
+                    await asyncio.sleep(STOP_CHECK_S)
+        return False
 
     async def _inspect(self) -> _State | None:
         """None if the container was removed."""
