@@ -151,7 +151,7 @@ class LocalCalls(Calls):
         host.emit("container", "destroy", found.shown.id, name=found.shown.name, **found.shown.labels)
         self._kernel.changed(f"container {found.shown.name} removed from {host.name}", by_us=True)
 
-    async def container_logs(self, container: str, tail: int) -> str:
+    async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str:
         _found(await self._reach(), container)
         return ""
 

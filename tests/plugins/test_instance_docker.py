@@ -52,6 +52,17 @@ async def test_a_machine_is_made_again_although_folder_and_network_are_gone_too(
     await machines.until_life(instance, Life.RUNNING)
 
 
+async def test_a_failed_start_is_explained_without_the_log_of_earlier_runs(machines: Machines) -> None:
+    instance = await started(machines, "one")
+    script = "echo earlier >/proc/1/fd/1; mkdir -p /etc/docker; echo broken >/etc/docker/daemon.json"
+    await machines.docker("exec", instance, "sh", "-c", script)
+    await machines.docker("kill", instance)
+    assert "earlier" in await machines.docker("logs", instance)
+    with pytest.raises(RejectedError, match="unable to configure the Docker daemon") as caught:
+        await machines.plugin.start(instance)
+    assert "earlier" not in str(caught.value)
+
+
 async def test_an_address_is_kept_over_a_restart(machines: Machines) -> None:
     first, second = await asyncio.gather(started(machines, "one"), started(machines, "two"))
     before = [await machines.address(first), await machines.address(second)]

@@ -616,9 +616,10 @@ class DockerEngine(ServiceCalls, SwarmCalls, ObjectCalls, ImageCalls, LogCalls):
             return False
         return True
 
-    async def container_logs(self, container: str, tail: int) -> str:
+    async def container_logs(self, container: str, tail: int, since_s: float = 0.0) -> str:
+        """The last lines after the wall time `since_s`. The log includes earlier runs of the container."""
         what, path = f"read the log of {container}", f"containers/{quote(container)}/logs"
-        query = [("stdout", "1"), ("stderr", "1"), ("tail", str(tail))]
+        query = [("stdout", "1"), ("stderr", "1"), ("tail", str(tail)), ("since", f"{since_s:.6f}")]
         return decode.log_text(await self._http.raw(what, path, query, LOG_BYTES_MAX))
 
     async def create_volume(self, name: str, labels: Mapping[str, str]) -> None:

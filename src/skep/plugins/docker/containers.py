@@ -379,10 +379,12 @@ class Containers:
         existing = await self.find(machine.name)
         if self._endpoints.is_detached(machine.name, existing):
             return
+        since_s = 0.0  # Docker's StartedAt is later than the first lines of a run
         if existing is None or existing.state != "running":
+            since_s = self._clock.wall_s()
             folder.make()
             await self._start(machine, folder, existing)
-        await self.await_engine(machine.name, folder)
+        await self.await_engine(machine.name, folder, since_s)
 
     async def _start(self, machine: Machine, folder: Folder, existing: Container | None) -> None:
         """Start the container, or recreate it on the same volume.
@@ -421,8 +423,11 @@ class Containers:
                 raise  # leave a foreign container of this name alone (semantics.md W25)
         await self._engine.start_container(machine.name)
 
-    async def await_engine(self, name: str, folder: Folder) -> None:
-        """Wait for the machine's engine. Raise RejectedError if the machine exits, or UnavailableError on timeout."""
+    async def await_engine(self, name: str, folder: Folder, since_s: float) -> None:
+        """Wait for the machine's engine. Raise RejectedError if the machine exits, or UnavailableError on timeout.
+
+        The error quotes its log since the wall time `since_s`.
+        """
         inner = self._engines.engine(f"unix://{folder.socket}")
         end_s = self._clock.monotonic_s() + BOOT_TIMEOUT_S
         look_s = self._clock.monotonic_s() + ALIVE_POLL_S
@@ -430,15 +435,15 @@ class Containers:
             if folder.socket.exists() and await _answers(inner):
                 return
             if now_s >= look_s:
-                await self._check_alive(name)
+                await self._check_alive(name, since_s)
                 look_s = now_s + ALIVE_POLL_S
             await self._clock.sleep(POLL_S)
         raise UnavailableError(f"the engine of machine {name} did not respond within {BOOT_TIMEOUT_S:g} s of its start")
 
-    async def _check_alive(self, name: str) -> None:
+    async def _check_alive(self, name: str, since_s: float) -> None:
         container = await self.find(name)
         if container is None or container.state not in ("created", "running", "restarting"):
-            log = await self._engine.container_logs(name, LOG_LINES) if container else "it was removed"
+            log = await self._engine.container_logs(name, LOG_LINES, since_s) if container else "it was removed"
             raise RejectedError(f"machine {name} exited during startup: {log.strip()}")
 
 
