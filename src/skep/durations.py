@@ -1,4 +1,4 @@
-"""Parses durations such as `1m30s`. Imports nothing, because the command line uses it and must start fast."""
+"""Parses and writes durations such as `1m30s`. Imports nothing, because the command line must start fast."""
 
 GO_UNITS_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 """The units of Go, Docker and InfraKit. `ms` must come before `m`."""
@@ -18,6 +18,13 @@ def parse_duration(text: str, units_s: dict[str, float] = GO_UNITS_S) -> float |
         parts_s.append(float(number) * units_s[unit])
         at += len(unit)
     return sum(parts_s) if parts_s and sum(parts_s) < float("inf") else None
+
+
+def duration_text(seconds: float) -> str:
+    """Write a duration as users give it, to the millisecond: `2m30s`, `1h`, `0.5s`."""
+    minutes, milliseconds = divmod(round(seconds * 1000), 60_000)
+    parts = ((minutes // 60, "h"), (minutes % 60, "m"), (milliseconds / 1000, "s"))
+    return "".join(f"{number:.12g}{unit}" for number, unit in parts if number) or "0s"
 
 
 def is_decimal(text: str) -> bool:

@@ -13,9 +13,11 @@ from typing import Any
 import pytest
 
 from skep.cli.client import Client
-from skep.cli.output import NoServer
+from skep.cli.commands import duration
+from skep.cli.output import Failure, NoServer
 from skep.cli.tables import advice
-from skep.cli.wait import Goal, judge, rival, wait
+from skep.cli.wait import Goal, judge, rival, wait, wait_for
+from skep.durations import duration_text
 from skep.model.spec import Key
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView
@@ -328,6 +330,17 @@ def test_a_server_that_ends_while_it_answers_is_waited_for(
     assert told == [f"cannot reach the server at {path}: waiting for it", "workload/web 3/3 Ready"]
 
 
+@pytest.mark.parametrize(("gone", "command"), [(False, "skep wait stack/shop"), (True, "skep wait stack/shop --gone")])
+def test_a_wait_without_a_server_says_that_the_change_goes_on(gone: bool, command: str) -> None:
+    with pytest.raises(Failure, match=rf"no server answers\nOnly the wait has ended\..* goes on .*`{command}`"):
+        wait_for(_Starting("s.sock"), [Goal("stack/shop", 2, gone)], timeout_s=0.0)
+
+
+@pytest.mark.parametrize("text", ["2m30s", "1h", "25h1s", "1m0.25s", "0s"])
+def test_a_timeout_is_reported_exactly(text: str) -> None:
+    assert duration_text(duration(text)) == text
+
+
 def test_without_time_a_server_that_is_away_is_not_waited_for() -> None:
     with pytest.raises(NoServer):
         wait(_Starting("s.sock"), ("web",), gone=False, timeout_s=0.0)
@@ -366,7 +379,7 @@ def test_what_is_as_wanted_is_not_waited_for(shell: Shell, front: FrontDouble) -
     ("view", "words"),
     [
         (REFUSED, "workload/web failed: 1/3 Refused: RollRefused: surge with LogicalIDs"),
-        (FAILING, "workload/web not done after 0s: 1/3 Failing: FailedCreate: no such image: web:9"),
+        (FAILING, "workload/web not done after 0.2s: 1/3 Failing: FailedCreate: no such image: web:9"),
     ],
 )
 def test_waiting_ends_1_with_the_condition_in_the_way(

@@ -21,6 +21,8 @@ from skep.cli.event_stream import EventStream
 from skep.cli.output import Refusal
 from skep.model.errors import UnavailableError
 from skep.model.logs import SECOND_NS
+from skep.model.spec import Key
+from skep.model.views import RevisionView
 from tests.api.front_double import FrontDouble
 from tests.api.running import running
 from tests.cli.shell import PROGRAM, Result, Shell
@@ -192,6 +194,28 @@ def test_describe_and_wait_show_the_last_failure(shell: Shell, front: FrontDoubl
     )
     assert shell.skep("workload", "describe", "web").out.endswith(expected)
     assert shell.skep("wait", "web", "--timeout", "0").err.endswith(expected)
+
+
+@pytest.mark.parametrize(
+    ("image", "count", "is_shown"),
+    [("web:1", 2, True), ("web:2", 1, False), ("web:2", 2, False), ("web:1", 1, False)],
+    ids=["scaled", "released", "both", "retried"],
+)
+def test_a_wait_shows_no_output_of_an_earlier_release(
+    shell: Shell, front: FrontDouble, first: LoggingContainer, image: str, count: int, is_shown: bool
+) -> None:
+    async def history(key: Key, hidden: bool) -> tuple[RevisionView, ...]:
+        specs = (json.dumps({"Name": "web", "Image": i, "Count": c}) for i, c in ((image, count), ("web:1", 1)))
+        return tuple(
+            RevisionView(number, "ann", EPOCH_NS / 10**9 + after_s, False, spec)
+            for number, after_s, spec in zip((3, 2), (600, -600), specs, strict=True)
+        )
+
+    front.history = history  # type: ignore[method-assign]
+    first.write("crashed")
+    first.exit(failed=True)
+    result = shell.skep("wait", "web", "--timeout", "0")
+    assert ("not done after" in result.err, "crashed" in result.err) == (True, is_shown)
 
 
 def test_describe_does_not_wait_for_a_hanging_node(

@@ -8,7 +8,8 @@ import time
 from skep.blocking_http import quoted
 from skep.cli import tables
 from skep.cli.client import is_outage
-from skep.cli.output import Failure, Table, age, emit, flush, plain, say, show_whole
+from skep.cli.output import Failure, Table, emit, flush, plain, say, show_whole
+from skep.durations import duration_text
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -139,7 +140,7 @@ def _wait_until_drained(client: Client, node: View, timeout_s: float) -> View:
                 progress.say(detail)
             now_s = time.monotonic()
             if 0 < timeout_s <= now_s - began_s or now_s - heard_s >= OUTAGE_S_MAX:
-                raise Failure(f"node {name} is not drained after {age(now_s - began_s)}. {advice}")
+                raise Failure(f"node {name} is not drained after {duration_text(int(now_s - began_s))}. {advice}")
             time.sleep(POLL_S)
             node, error = _poll(client, node)
             heard_s = heard_s if error else time.monotonic()

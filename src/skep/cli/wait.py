@@ -12,15 +12,16 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from typing import TYPE_CHECKING, Any, Protocol
 
 from skep.blocking_http import quoted, read_json
 from skep.cli.apply import STACK_START, read_specs
 from skep.cli.client import OUTAGE_S_MAX, Client, is_outage
-from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, age, localised, moment, plain
+from skep.cli.output import ConnectionLost, Failure, NoServer, Refusal, Stale, Table, localised, moment, plain
 from skep.cli.resources import key_named, similar_name, validate_key
 from skep.cli.tables import objects, rollback_detail, service_state, state_of, troubled_services
+from skep.durations import duration_text
 
 if TYPE_CHECKING:
     from skep.cli.tables import View
@@ -179,6 +180,9 @@ def _asked(revision: Revision, count: bool) -> Mapping[str, object]:
 POLL_S = 0.3
 """Short enough to look live. Each poll refreshes observations older than a second."""
 
+HISTORY_TIMEOUT_S = 2.0
+"""The history only selects the output for a report, so it must not hold that report up."""
+
 NOT_YET_STABLE = "checking that it stays up"
 """A crashing container also looks ready between its start and its exit (W54)."""
 
@@ -213,7 +217,8 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
     deadline_s = began_s + timeout_s
     with open_progress(quiet) as progress:
         while True:
-            views = _read(client, deadline_s, progress)
+            with _advice_on_outage(wanted):
+                views = _read(client, deadline_s, progress)
             waited_s = time.monotonic() - began_s if timeout_s else math.inf
             lines = [
                 _superseded(goal, views.get(goal.key), rivals) or judge(goal, views.get(goal.key), waited_s)
@@ -223,14 +228,28 @@ def wait_for(client: Client, wanted: Sequence[Goal], timeout_s: float, quiet: bo
             if all(line.done for line in lines):
                 return
             if any(line.failed for line in lines):
-                raise _with_output(client, views, {line: _failure(line) for line in lines if line.failed})
+                raise _with_output(client, wanted, views, {line: _failure(line) for line in lines if line.failed})
             if time.monotonic() >= deadline_s:
-                late = f"not done after {age(timeout_s)}"
+                late = f"not done after {duration_text(timeout_s)}"
                 messages = {
                     line: f"{line.key} {late}: {line.text}{_timeout_hint(line)}" for line in lines if not line.done
                 }
-                raise _with_output(client, views, messages)
+                raise _with_output(client, wanted, views, messages)
             time.sleep(POLL_S)
+
+
+@contextmanager
+def _advice_on_outage(wanted: Sequence[Goal]) -> Iterator[None]:
+    """Without it, a user who has lost the server would take the change for failed or undone."""
+    try:
+        yield
+    except Failure as error:
+        if not is_outage(error):
+            raise
+        words = [*(goal.key for goal in wanted), *(["--gone"] if all(goal.gone for goal in wanted) else [])]
+        command = f"skep wait {' '.join(words)}" if len(wanted) == 1 else "skep status"
+        advice = "Only the wait has ended. The change is stored, and goes on as soon as a server is available."
+        raise Failure(f"{error}\n{advice} Run `{command}` for its result.") from error
 
 
 def _timeout_hint(line: Line) -> str:
@@ -263,14 +282,43 @@ def _with_services(line: Line, view: View | None) -> list[Line]:
     return [*services, replace(line, detail="") if is_repeated else line]
 
 
-def _with_output(client: Client, views: Mapping[str, View], messages: Mapping[Line, str]) -> Failure:
-    """A failure with these messages, followed by the last output of each workload's failed container."""
+def _with_output(
+    client: Client, wanted: Sequence[Goal], views: Mapping[str, View], messages: Mapping[Line, str]
+) -> Failure:
+    """A failure with these messages, followed by the last output of each workload's failed container.
+
+    Containers of earlier releases are left out. After a rollback, the release of interest is the awaited one.
+    """
     from skep.cli.workload_logs import last_outputs  # noqa: PLC0415 - only a failure needs it
 
-    keys = [line.key.partition("/") for line in messages if line.word not in {"Replaced", "Removed", "Removing"}]
-    workloads = [name for kind, _, name in keys if kind == "workload"]
-    workloads += [one for kind, _, name in keys if kind == "stack" for one in troubled_services(views[f"stack/{name}"])]
-    return Failure("\n".join([*messages.values(), *last_outputs(client, workloads)]))
+    keys = {line.key for line in messages if line.word not in {"Replaced", "Removed", "Removing"}}
+    goals_of = {name: goal for goal in wanted if goal.key in keys for name in _troubled(views[goal.key])}
+
+    def since_s(workload: str) -> float:
+        goal = goals_of[workload]
+        times = (_released_s(client, goal.key, goal.generation), _released_s(client, f"workload/{workload}", math.inf))
+        return min((one for one in times if one is not None), default=0.0)
+
+    return Failure("\n".join([*messages.values(), *last_outputs(client, list(goals_of), since_s)]))
+
+
+def _troubled(view: View) -> list[str]:
+    """The workloads whose output may explain why the object is not ready."""
+    return troubled_services(view) if view["kind"] == "stack" else [view["name"]] if view["kind"] == "workload" else []
+
+
+def _released_s(client: Client, key: str, generation: float) -> float | None:
+    """The time of the last revision up to `generation` that did more than scale. None if it cannot be read."""
+    kind, _, name = key.partition("/")
+    try:
+        history = client.get(f"/v1/{kind}s/{quoted(name)}/history", HISTORY_TIMEOUT_S)
+    except Failure:
+        return None
+    kept = [revision for revision in history if revision["generation"] <= generation]
+    releases = (
+        own for own, before in pairwise(kept) if _is_release(kept, own) or _result(own, False) != _result(before, False)
+    )
+    return float(next(releases, kept[-1])["whenSeconds"]) if kept else None
 
 
 def _superseded(goal: Goal, view: View | None, rivals: CompetingChanges) -> Line | None:

@@ -14,7 +14,7 @@ from skep.cli.resources import path_of
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from typing import Any, TextIO
 
     from skep.cli.client import Client
@@ -221,9 +221,10 @@ LAST_LINES_TIMEOUT_S = 3.0
 """The output only adds to a report, so an unreachable node must not hold that report up."""
 
 
-def last_output(client: Client, workload: str) -> list[str]:
-    """A paragraph with the last lines of the container that failed last. Empty if there are none, or on any error."""
-    path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}"
+def last_output(client: Client, workload: str, since_s: float = 0.0) -> list[str]:
+    """A paragraph with the last lines of the container that failed last. Empty if it has written none since that Unix
+    time, or on any error."""
+    path = f"{path_of('workload', workload)}/logs?failed=true&tail={LAST_LINES}&since={int(since_s)}"
     try:
         events = list(EventStream(client, path, LAST_LINES_TIMEOUT_S))
     except Failure:
@@ -241,11 +242,13 @@ def last_output(client: Client, workload: str) -> list[str]:
     ]
 
 
-def last_outputs(client: Client, workloads: Sequence[str]) -> Iterator[str]:
+def last_outputs(
+    client: Client, workloads: Sequence[str], since_s: Callable[[str], float] = lambda _: 0.0
+) -> Iterator[str]:
     """The `last_output` of each workload. When the time is up, names the command for the remaining ones."""
     deadline_s = time.monotonic() + LAST_LINES_TIMEOUT_S
     for workload in workloads:
         if time.monotonic() < deadline_s:
-            yield from last_output(client, workload)
+            yield from last_output(client, workload, since_s(workload))
         else:
             yield f"For the output of {workload}, run `skep workload logs {workload}`."
