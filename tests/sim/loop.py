@@ -9,6 +9,8 @@ import selectors
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
+from skep.controller import aside
+
 T = TypeVar("T")
 
 # More turns of the loop than this without a step of time is a task that spins.
@@ -56,7 +58,7 @@ class _VirtualSelector(selectors.BaseSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """A loop over `_VirtualSelector`. Threads have no place in it and are refused."""
+    """A loop over `_VirtualSelector`. Threads are refused, but the controller's computations run in place."""
 
     def __init__(self, limit_s: float = float("inf")) -> None:
         self._virtual = _VirtualSelector()
@@ -68,7 +70,17 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self._virtual.now_s
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
+        if executor is aside.THREAD:
+            return self.computed(func, *args)
         raise StuckError(f"a thread was asked for in virtual time: {func}")
+
+    def computed(self, func: Any, *args: Any) -> Any:
+        """A future of the call, which takes no time."""
+
+        async def call() -> Any:
+            return func(*args)
+
+        return self.create_task(call())
 
 
 def run(main: Callable[[], Awaitable[T]], max_virtual_s: float = 3600.0, loop: type[VirtualLoop] = VirtualLoop) -> T:

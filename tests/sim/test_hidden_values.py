@@ -180,9 +180,7 @@ class InlineThreads(VirtualLoop):
     """Runs at once what a route hands to a thread."""
 
     def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
-        done = self.create_future()
-        done.set_result(func(*args))
-        return done
+        return self.computed(func, *args)
 
 
 class Front:

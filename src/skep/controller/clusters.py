@@ -31,12 +31,13 @@ from skep.model.errors import (
 from skep.model.machine import InstanceDescription, Membership
 from skep.model.spec import GroupSpec, Key, Kind, Spec
 from skep.model.state import ClusterManager, ClusterState, Record, Role
+from skep.model.text_cache import keep
 from skep.ports import Clock, Engine, Engines, Joins, LendsHosts, Plugins, Store, can
 from skep.specs.canonical import to_json
 from skep.store.documents import (
     SWARMS_PATH,
-    TEXTS_MAX,
     SpecDocument,
+    cluster_named_in,
     cluster_path,
     decode,
     encode,
@@ -508,7 +509,7 @@ class Topology:
         made_in: Callable[[Key], str] = _nowhere_yet,
     ) -> None:
         self._plugins, self._standing, self._made_in = plugins, standing, made_in
-        self._known: dict[bytes, tuple[Role | None, str | None]] = {}
+        self._cache_key = object()
 
     def places(self, documents: Sequence[SpecDocument]) -> tuple[Place, ...]:
         names = self.names(documents)
@@ -527,7 +528,7 @@ class Topology:
         return plugin if can(plugin, LendsHosts) else None
 
     def _place(self, document: SpecDocument, names: Sequence[str]) -> Place:
-        role, named = self._facts(document.spec)
+        role, named = self._facts(document)
         made_in = self._made_in(document.key)
         if document.fault and made_in:
             # Among groups, only workers record `made_in`.
@@ -545,7 +546,7 @@ class Topology:
 
     def cluster_of(self, document: SpecDocument, documents: Iterable[SpecDocument]) -> str:
         """Return the cluster that the spec selects, without parsing other workloads."""
-        _, named = self._facts(document.spec)
+        _, named = self._facts(document)
         return _only(self.names(documents)) if named is None else named
 
     def names(self, documents: Iterable[SpecDocument]) -> tuple[str, ...]:
@@ -554,21 +555,24 @@ class Topology:
 
     def formed(self, documents: Iterable[SpecDocument]) -> frozenset[str]:
         """The clusters that manager groups form."""
-        facts = [self._facts(d.spec) for d in documents if d.key.kind is Kind.GROUP]
+        facts = [self._facts(d) for d in documents if d.key.kind is Kind.GROUP]
         return frozenset(named for role, named in facts if role is Role.MANAGER and named)
 
-    def _facts(self, document: bytes) -> tuple[Role | None, str | None]:
-        """Return the spec's role and cluster, with None for the default cluster. Cached by spec text."""
-        if document not in self._known:
-            if len(self._known) >= TEXTS_MAX:
-                self._known.clear()
-            spec = spec_of(document)
+    def _facts(self, document: SpecDocument) -> tuple[Role | None, str | None]:
+        """Return the spec's role and cluster, with None for the default cluster. Cached while the text is stored."""
+        if document.key.kind is not Kind.GROUP:
+            return None, cluster_named_in(document.spec) or None
+        known = keep(document.spec)
+        if self._cache_key not in known:
+            spec = spec_of(document.spec)
+            assert isinstance(spec, GroupSpec)
             try:
-                self._known[document] = (self.role(spec), self._named_cluster(spec))
+                known[self._cache_key] = (self.role(spec), self._named_cluster(spec))
             except InvalidError:
                 # The flavor now rejects these properties. The group's own reconcile reports that.
                 return None, ""
-        return self._known[document]
+        facts: tuple[Role | None, str | None] = known[self._cache_key]
+        return facts
 
     def machines(self, cluster: str, documents: Sequence[SpecDocument]) -> int:
         """Return the total size of a cluster's groups, excluding those being deleted."""
@@ -602,9 +606,7 @@ class Topology:
         """Hash the properties whose change requires a new machine."""
         return replace_sha(spec, self._plugins.instance(spec.instance.plugin), self._plugins.flavor(spec.flavor.plugin))
 
-    def _named_cluster(self, spec: Spec) -> str | None:
-        if not isinstance(spec, GroupSpec):
-            return spec.cluster or None
+    def _named_cluster(self, spec: GroupSpec) -> str | None:
         membership = self.membership(spec)
         if membership is None:
             return ""

@@ -8,13 +8,13 @@ import json
 import re
 from base64 import b32decode, urlsafe_b64encode
 from collections.abc import Callable, Mapping
-from functools import lru_cache
 
 from skep.model.json import Json, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import GroupSpec, PluginRef, Spec
 from skep.model.spec_time import spec_ms_of, time_label
 from skep.model.state import Entry, Health, Life, Member, Role
+from skep.model.text_cache import recent
 from skep.ports import FlavorPlugin, InstancePlugin, UpdatesInPlace, can
 from skep.specs.go_json import go_string
 
@@ -150,7 +150,7 @@ def _lasting(plugin: InstancePlugin | FlavorPlugin, ref: PluginRef) -> RawJson:
     return plugin.lasting(ref.properties) if can(plugin, UpdatesInPlace) else ref.properties
 
 
-@lru_cache(maxsize=4096)
+@recent
 def _sha(
     instance: PluginRef,
     instance_properties: RawJson,

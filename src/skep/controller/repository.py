@@ -17,6 +17,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from skep.controller import ledger
+from skep.controller.aside import LARGE_BYTES, aside
 from skep.controller.outside_texts import hidden_in
 from skep.controller.revisions import attribution, kept
 from skep.controller.workload_index import WorkloadIndex
@@ -51,6 +52,7 @@ from skep.store.documents import (
     event_path,
     freed_path,
     home_path,
+    is_readable,
     is_unknown,
     readable,
     record_path,
@@ -137,7 +139,7 @@ class SpecCatalog:
     async def load(self) -> tuple[SpecDocument, ...]:
         """Like `list`, but yields to the event loop while it decodes. For the first listing."""
         for number, stored in enumerate(await self._store.list("spec/"), 1):
-            self._document(stored)
+            await _parse(_texts_of(self._document(stored)))
             if number % DECODED_AT_ONCE == 0:
                 await asyncio.sleep(0)
         return await self.list()
@@ -211,6 +213,7 @@ class SpecCatalog:
         A workload keeps its `owner` until it is freed. Users' requests have no `term`.
         `outside` is another tool's deploy of a stack. It enters the history first, unless its generation is taken.
         """
+        _parsed = await _parse([spec])
         async with self._lock(key):
             stored = await self._store.get(spec_path(key))
             current = self._document(stored) if stored else None
@@ -375,10 +378,19 @@ class SpecCatalog:
 
     async def extended_history(self, before: SpecDocument | None, revision: Revision) -> tuple[Revision, ...]:
         """Return the revisions that are kept once `revision` is added."""
+        _parsed = await _parse([revision.spec])
         if before is None:
             return (revision,)
         followed = await self._followed(before.key)
         return kept((revision, *readable(before.history)), self._history, (followed.settled, followed.begun))
+
+
+async def _parse(texts: Iterable[bytes]) -> Sequence[Results]:
+    """Parse the large specs on a thread. They stay parsed for as long as the caller keeps the result."""
+    large = [text for text in texts if len(text) >= LARGE_BYTES]
+    results = tuple(map(keep, large))
+    await aside(large, lambda: [*map(is_readable, large)])
+    return results
 
 
 def _texts_of(document: SpecDocument) -> set[bytes]:

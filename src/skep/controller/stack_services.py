@@ -8,6 +8,7 @@ import random
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from functools import partial
+from itertools import takewhile
 
 from skep.controller import rounds, service_pages, service_status, service_undo
 from skep.controller.clusters import ClusterRegistry
@@ -99,11 +100,13 @@ class RecentImages:
         """Like `choose_image`. With `reuse`, repeats a recent choice if the service has not changed since."""
         now_s, origin = self._clock.monotonic_s(), origin_of(spec)
         key = (live.id, live.version, image_of(origin.body), origin.resolve_image, resolve)
-        self._chosen = {one: entry for one, entry in self._chosen.items() if now_s - entry[0] < RECENT_IMAGE_S}
+        for old in [*takewhile(lambda one: now_s - self._chosen[one][0] >= RECENT_IMAGE_S, self._chosen)]:
+            del self._chosen[old]
         if not reuse or key not in self._chosen:
             find_alias = partial(self._group_images.alias_on, cluster, spec, manager)
             image = await choose_image(manager, spec, live, find_alias, resolve=resolve, login=login)
-            self._chosen[key] = (now_s, image)
+            self._chosen.pop(key, None)  # the oldest stay first
+            self._chosen[key] = (self._clock.monotonic_s(), image)
         return self._chosen[key][1]
 
 

@@ -34,7 +34,7 @@ def recent(function: Callable[P, T]) -> Callable[P, T]:
 
 
 class Results(dict[Hashable, Any]):
-    """The results of the `while_kept` functions for one text."""
+    """The results that were computed from one text, by function."""
 
     __slots__ = ("__weakref__",)
 

@@ -14,7 +14,6 @@ import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache
 from pathlib import Path
 
 import msgspec
@@ -26,6 +25,7 @@ from skep.model.errors import Fault, InvalidError, RejectedError, UnavailableErr
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec
 from skep.model.state import Life
+from skep.model.text_cache import recent
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG, numbered_name
 from skep.specs.go_json import fields, first_value, go_escape, go_string, object_of, written
 from skep.specs.json_reader import raw, read_json
@@ -109,7 +109,7 @@ def _attachments(attachments: tuple[Attachment, ...], newline: str) -> str:
     return _wrapped("[", items, "]", newline) if attachments else "null"
 
 
-@lru_cache(maxsize=256)
+@recent
 def _indent_json(text: str, newline: str) -> str:
     """Indent the user's JSON. Empty objects and lists stay on one line."""
     parts: list[str] = []
@@ -395,7 +395,7 @@ def _is_leftover(entry: os.DirEntry[str]) -> bool:
     return status.st_uid == os.geteuid() and status.st_mtime < time.time() - LEFTOVER_S
 
 
-@lru_cache(maxsize=1024)
+@recent
 def _properties(properties: RawJson) -> str:
     """Accept any object or null, as InfraKit does. InvalidError lists all faults."""
     text = compact_properties(properties)

@@ -11,7 +11,6 @@ from collections import Counter
 from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from functools import lru_cache
 from random import Random
 from typing import Annotated
 
@@ -21,6 +20,7 @@ from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
 from skep.model.state import Life
+from skep.model.text_cache import recent
 from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Clock
 from skep.specs.schema import Properties
@@ -240,7 +240,7 @@ class _Watcher:
                 wait.cancel()
 
 
-@lru_cache(maxsize=1024)
+@recent
 def _parse(properties: RawJson) -> SimulatorProperties:
     return read(properties, SimulatorProperties)
 

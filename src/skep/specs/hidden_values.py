@@ -221,6 +221,7 @@ class HiddenValues:
 
     def __init__(self, read: Callable[[], Iterable[SpecValues]] = tuple) -> None:
         self._read = read
+        self._known: tuple[SpecValues, ...] | None = None
 
     @classmethod
     def of(cls, *specs: Spec) -> "HiddenValues":
@@ -229,9 +230,11 @@ class HiddenValues:
     def __or__(self, other: "HiddenValues") -> "HiddenValues":
         return HiddenValues(lambda: (*self._specs, *other._specs))
 
-    @cached_property
+    @property
     def _specs(self) -> tuple[SpecValues, ...]:
-        return tuple(self._read())
+        if self._known is None:  # in Python 3.11, cached_property would make the event loop wait for other threads
+            self._known = tuple(self._read())
+        return self._known
 
     @cached_property
     def named_secret(self) -> "HiddenValues":

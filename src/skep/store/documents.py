@@ -7,7 +7,6 @@ import math
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache
 from itertools import takewhile
 from typing import Any, TypeVar, get_type_hints
 
@@ -20,13 +19,12 @@ from skep.model.leadership import Home, Host
 from skep.model.overview import ProblemView
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Spec, StackSpec, WorkloadSpec
 from skep.model.state import AdoptedContainers, ClusterState, Event, Failure, Record, Revision, ServiceImage
+from skep.model.text_cache import while_kept
 from skep.model.volumes import Pin
 from skep.ports import Store
 from skep.specs.canonical import from_json, to_json
 
 FORMAT = 1
-TEXTS_MAX = 32_768
-"""Parsed specs in the cache: a few revisions each for 10,000 objects, the benchmarked scale."""
 
 RECORD_BYTES_MAX = 512 * 1024
 """A record holds only state that cannot be observed again, so a larger one is a bug.
@@ -129,10 +127,23 @@ class _Fields:
 D = TypeVar("D", SpecDocument, Record)
 
 
-@lru_cache(maxsize=TEXTS_MAX)
+@while_kept
 def spec_of(document: bytes) -> Spec:
-    """Parse canonical text. Cached, because every reconcile needs its spec and specs rarely change."""
+    """Parse canonical text. Cached while the catalog has the text, because every reconcile needs its spec."""
     return from_json(document)
+
+
+@dataclass(frozen=True, slots=True)
+class _Placed:
+    Cluster: str = ""
+    StackService: "_Placed | None" = None
+
+
+@while_kept
+def cluster_named_in(document: bytes) -> str:
+    """The `Cluster` in the canonical text of a workload or stack, without parsing the rest."""
+    placed = msgspec.json.decode(document, type=_Placed)
+    return (placed.StackService or placed).Cluster
 
 
 def first_spec(document: SpecDocument) -> Spec:

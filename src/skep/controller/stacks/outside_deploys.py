@@ -35,6 +35,8 @@ def outside_revision(survey: Survey, taken_over: Collection[str]) -> Revision | 
     if last is None or last.deploy is None:
         return None
     stack, foreign = stack_of(last.spec), _foreign_services(survey, taken_over)
+    if not foreign:
+        return None
     networks = {one.name: one.id for one in survey.inventory.objects.values() if one.kind == "network"}
     images = {one.service: one for one in last.deploy.images}
     services, changes = [], []

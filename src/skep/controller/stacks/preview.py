@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import chain, islice
 
 from skep.controller.admission import ReadRecord
 from skep.controller.preview import EffectPredictor, of_found
@@ -43,6 +44,9 @@ from skep.store.documents import spec_of
 
 # --- Services
 
+AT_ONCE = 50
+"""Services that are compared before the event loop gets a turn."""
+
 
 @dataclass(frozen=True, slots=True)
 class _Swarm:
@@ -75,10 +79,13 @@ class ServicePreview:
             swarm = _Swarm(
                 manager, nodes, await manager.network_ids(), (await manager.info()).api_version if is_new else ""
             )
-            plans = [self._on_swarm(survey, swarm, one, resolve, hidden) for one in survey.workloads]
+            plans = (self._on_swarm(survey, swarm, one, resolve, hidden) for one in survey.workloads)
         else:
-            plans = [self._from_workload(survey, one, resolve, hidden) for one in survey.workloads]
-        return tuple(await asyncio.gather(*plans, *(_orphan(survey, name) for name in survey.orphans())))
+            plans = (self._from_workload(survey, one, resolve, hidden) for one in survey.workloads)
+        waiting, done = chain(plans, (_orphan(survey, name) for name in survey.orphans())), list[ServicePlanView]()
+        while batch := [*islice(waiting, AT_ONCE)]:
+            done += await asyncio.gather(*batch)
+        return tuple(done)
 
     async def _on_swarm(
         self, survey: Survey, swarm: _Swarm, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues

@@ -1,12 +1,12 @@
 """The workloads of a stack: those that it should have, and those that it has."""
 
 from collections.abc import Mapping
-from functools import lru_cache
 
 from skep.controller.repository import SpecCatalog
 from skep.controller.stacks.history import adopts, stack_of
 from skep.controller.workload_index import stack_term
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
+from skep.model.text_cache import while_kept
 from skep.model.views import KeyView
 from skep.planner.stack_deploy import ServiceFacts
 from skep.planner.stack_objects import with_deployed_names
@@ -20,7 +20,7 @@ def workloads_of(stack: StackSpec, cluster: str) -> tuple[WorkloadSpec, ...]:
     return tuple(workload_of(service, stack.name, cluster, stack.resolve_image) for service in services)
 
 
-@lru_cache(maxsize=256)
+@while_kept
 def wanted_workloads(text: bytes, cluster: str) -> Mapping[str, WorkloadSpec]:
     """The workloads of a stored stack, by service."""
     stack = stack_of(text)

@@ -10,7 +10,6 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import field
-from functools import lru_cache
 from typing import Annotated, Literal
 
 import msgspec
@@ -21,6 +20,7 @@ from skep.model.json import RawJson
 from skep.model.nodes import NODE_LABELS
 from skep.model.spec import Allocation
 from skep.model.state import Role
+from skep.model.text_cache import recent
 from skep.plugins.flavors.vanilla import AttachmentProperties, attachment_faults
 from skep.specs.endpoints import is_address
 from skep.specs.go_json import Decode, check_types, text, without_nulls
@@ -97,7 +97,7 @@ _TYPES: Mapping[str, Decode] = {"DockerRestartCommand": text, "Type": text}
 _ZEROS = {"EngineLabels": RawJson(b'""'), "Attachments": RawJson(b"[]")}
 
 
-@lru_cache(maxsize=1024)
+@recent
 def read_swarm(properties: RawJson, lenient: bool = False) -> SwarmProperties:
     """Parse the properties. Cached, because every reconcile reads the properties of all groups.
 

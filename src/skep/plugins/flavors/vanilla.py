@@ -6,7 +6,6 @@ Attachments, such as disks, outlive their machine. They are keyed by logical ID,
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
 
 import msgspec
 
@@ -15,6 +14,7 @@ from skep.model.json import RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
+from skep.model.text_cache import recent
 from skep.plugins.init_scripts import FIELD, after, check_template, sample_values, script_of, template_values
 from skep.ports import Advance, DrainRequest, Fetch
 from skep.specs.go_json import Decode, check_types, text_map, texts, without_nulls
@@ -122,7 +122,7 @@ class VanillaFlavor:
         return None
 
 
-@lru_cache(maxsize=1024)
+@recent
 def _parse(properties: RawJson, lenient: bool) -> VanillaProperties:
     """Parse once for all machines of a group."""
     if lenient:

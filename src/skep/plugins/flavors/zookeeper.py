@@ -4,7 +4,6 @@ import ipaddress
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import lru_cache
 from typing import Literal
 
 from skep.model.errors import Fault, InvalidError, RejectedError
@@ -12,6 +11,7 @@ from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth
 from skep.model.spec import Allocation
 from skep.model.state import Health
+from skep.model.text_cache import recent
 from skep.plugins.init_scripts import after
 from skep.ports import Advance, DrainRequest
 from skep.specs.schema import Properties
@@ -69,7 +69,7 @@ class ZookeeperFlavor:
         return None
 
 
-@lru_cache(maxsize=1024)
+@recent
 def _parse(properties: RawJson, lenient: bool) -> ZookeeperProperties:
     try:
         return read(properties, ZookeeperProperties, lenient=lenient)

@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache
 from ipaddress import ip_address
 from typing import Annotated, Literal
 
@@ -13,6 +12,7 @@ from skep.model.errors import Fault, InvalidError, RejectedError, SkepError, sho
 from skep.model.hosts import HostFacts, HostSpec, Install
 from skep.model.json import RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec
+from skep.model.text_cache import recent
 from skep.plugins.ssh.scripts import EXAMINE, install_script
 from skep.ports import Clock, Engines
 from skep.specs.endpoints import SshTarget, ssh_endpoint, ssh_target
@@ -81,7 +81,7 @@ def _address_fault(text: str) -> str:
     return "" if str(address) == text else f"write {text} as {address}"
 
 
-@lru_cache(maxsize=1024)
+@recent
 def _read(properties: RawJson) -> SshProperties:
     return read(properties, SshProperties)
 

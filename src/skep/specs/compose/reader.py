@@ -69,12 +69,16 @@ class Stack:
     def locate(self, fault: Fault) -> Fault:
         """Add the file and line of the fault's path, or else of its closest parent in the files."""
         section, rest = self.project, f"{fault.path}."
-        while isinstance(section, Section) and (keys := [key for key in section if rest.startswith(f"{key}.")]):
+        while isinstance(section, Section) and (keys := [key for key in _before_dots(rest) if key in section]):
             key = max(keys, key=len)  # a name may contain dots
             place = section.at(key)
             fault = replace(fault, file=place.file, line=place.line)
             section, rest = section[key], rest.removeprefix(f"{key}.")
         return fault
+
+
+def _before_dots(path: str) -> list[str]:
+    return [path[:end] for end, character in enumerate(path) if character == "."]
 
 
 def read_stack(
