@@ -4,8 +4,9 @@ import asyncio
 import base64
 import json
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cache
 from typing import Any
 
 import msgspec
@@ -20,6 +21,7 @@ from skep.docker.decode import TaskAnswer, read_task
 from skep.model.engine import Task
 from skep.model.errors import NotReadyError, RejectedError, SkepError, SpecRefusedError, UnavailableError
 from skep.model.leadership import LeaderView
+from skep.model.logs import LogLine
 from skep.model.machine import MemberHealth
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.state import Health
@@ -160,14 +162,20 @@ class Echo:
         error = read_task(msgspec.json.decode(json.dumps(answer), type=TaskAnswer)).error
         return replace(task, state="failed", error=error)
 
+    async def _logs(self, container: str, *options: object, **named: object) -> AsyncIterator[list[LogLine]]:
+        if "logs" in self.failing:
+            raise self.error(self.text(self.sent[container]))
+        yield []
+
     def engines(self, world: World, gate: Gate) -> GatedEngines:
-        echo = self
+        echo, with_logs = self, cache(lambda kind: type("WithLogs", (kind,), {"logs": self._logs}))
 
         class Engines(GatedEngines):
             def engine(self, endpoint: str) -> Any:
                 engine = super().engine(endpoint)
                 echo.wrap(engine, "create_service", "update_service", "tasks", "create_network", "create_data")
                 echo.wrap(engine, "set_data_labels", "create_container", "start_container", "stop_container")
+                engine.__class__ = with_logs(type(engine))
                 return engine
 
         return Engines(world, gate)
@@ -255,6 +263,7 @@ CASES = [
     (workload, "engine", CONTAINER, RejectedError),
     (workload, "engine", ("start_container",), RejectedError),
     (workload, "engine", ("stop_container",), UnavailableError),
+    (workload, "engine", ("logs",), RejectedError),
     (stack, "swarm", SERVICE, SpecRefusedError),
     (stack, "swarm", ("running",), RejectedError),
     (stack, "swarm", ("create_network",), RejectedError),

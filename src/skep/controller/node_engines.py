@@ -6,6 +6,7 @@ engine.
 
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import field, replace
 
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.containers import ContainerActuator
@@ -25,6 +26,7 @@ from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
 from skep.model.state import Life, Member
 from skep.ports import Engine, Engines, Plugins, Reachable, can
 from skep.specs.endpoints import node_endpoint
+from skep.specs.hidden_values import NO_VALUES, HiddenValues
 from skep.store.documents import SpecDocument, spec_of
 
 # --- Replicas
@@ -46,6 +48,7 @@ class Replica:
     task, node: set on a Swarm. `node` is None if the task is unscheduled or its node was removed.
     source: the engine in a cluster of plain Engines, or the manager of a classic Swarm.
     failed: it exited unexpectedly, is unhealthy, or could not be started.
+    hidden: the values that must leave its engine's errors.
     """
 
     name: str
@@ -58,6 +61,7 @@ class Replica:
     node: Node | None = None
     source: str = ""
     failed: bool = False
+    hidden: HiddenValues = field(default=NO_VALUES, repr=False, compare=False)
 
     @property
     def id(self) -> str:
@@ -130,6 +134,8 @@ class Replicas:
             replicas = _containers(key, seen, seen.actuator)
         elif isinstance(seen.actuator, ServiceActuator):
             replicas = await self._tasks(key, seen, seen.actuator.workload.spec)
+        hidden = self._catalog.hidden_values(key)
+        replicas = [replace(replica, hidden=hidden) for replica in replicas]
         return tuple(sorted(replicas, key=lambda r: (len(r.name), r.name, r.created_s, r.id)))
 
     async def _tasks(self, key: Key, seen: LastReconcile, spec: WorkloadSpec) -> list[Replica]:

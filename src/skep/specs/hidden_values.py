@@ -13,7 +13,7 @@ from functools import cached_property
 from itertools import chain, pairwise, product
 from urllib.parse import unquote
 
-from skep.model.json import Json, JsonObject, list_at
+from skep.model.json import Json, JsonObject, list_at, value_at
 from skep.model.spec import GroupSpec, Spec, StackSpec, WorkloadSpec
 from skep.model.stack import StackService
 from skep.specs.redaction import HIDDEN, redacted
@@ -71,9 +71,6 @@ _COMMON = frozenset(
 
 _NUMBER = re.compile(r"(?!.*\d{8})[\d.:/,+-]+[a-zA-Z%]{0,3}")
 """Ports, addresses, versions, sizes and durations."""
-
-_PUBLIC_PROPERTIES = frozenset({"Cluster", "Plugin"})
-"""Plugin properties that status shows."""
 
 PUBLIC_FIELDS = frozenset({"Name", "Driver", "Internal", "Attachable", "DeployedAs"})
 """The fields of a stack's networks, configs and secrets that viewers see."""
@@ -184,8 +181,11 @@ def _of_stack(spec: StackSpec) -> SpecValues:
 
 def _of_group(spec: GroupSpec) -> SpecValues:
     texts = (ref.properties.decode(errors="surrogateescape") for ref in (spec.instance, spec.flavor))
-    named = list(_leaves([json.loads(text, parse_int=str, parse_float=str) for text in texts], ""))
-    shown = [value for name, value in named if name[1:] in _PUBLIC_PROPERTIES]
+    properties = [json.loads(text, parse_int=str, parse_float=str) for text in texts]
+    named = list(_leaves(properties, ""))
+    shown = [value for name, value in named if name in (".Cluster", ".Plugin")]
+    if spec.instance.plugin == "instance-ssh":  # these form the endpoints of its hosts
+        shown += [value for _, value in _leaves([value_at(properties[0], name) for name in ("User", "Hosts")], "")]
     plugins = (spec.instance.plugin, spec.flavor.plugin)
     return SpecValues(named, (spec.id, *spec.allocation.logical_ids, *spec.images, *plugins, *shown))
 

@@ -126,7 +126,8 @@ class LogReader:
         self._read_to.finished = False
         while True:
             try:
-                await self._read()
+                with self._replica.hidden.removed_from_errors():  # a log driver's error may name its options
+                    await self._read()
             except NotFoundError:
                 if not self._at_end and max(self._read_to.stdout, self._read_to.stderr).lines:
                     self._context.warn(self._replica.name, REMOVED)
