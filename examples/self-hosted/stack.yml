@@ -46,9 +46,13 @@ networks:
 secrets:
   skep-store-key:
     external: true                  # must never change
+  # Docker cannot change a secret, so a rescue gives renewed certificates new names with $CERTS.
   cert.pem:
+    name: skep_cert.pem${CERTS:-}
     file: certs/server/cert.pem
   key.pem:
+    name: skep_key.pem${CERTS:-}
     file: certs/server/key.pem
   ca.pem:
+    name: skep_ca.pem${CERTS:-}
     file: certs/server/ca.pem

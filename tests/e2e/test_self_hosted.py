@@ -213,7 +213,9 @@ def test_a_broken_release_of_skep_is_rolled_back(whole: Site) -> None:
     assert (servers.least, len(whole.server_ids() & {one["Id"] for one in before.values()})) == (2, 2)
 
 
-def test_skep_leaves_a_rescue_with_docker_alone(whole: Site) -> None:
+def test_skep_leaves_a_rescue_with_docker_alone_after_a_renewal(whole: Site) -> None:
+    whole.shell("export SKEP_IMAGE=skep/skep:2\n" + whole.block("renew"))
+    assert "only updates to Labels" in whole.shell("docker stack deploy -c stack.yml skep", code=1)
     whole.shell(whole.block("rescue"))
     eventually(lambda: [one["Image"] for one in whole.servers().values()], ["skep/skep:1"] * 3, within_s=LONG_S)
     eventually(lambda: "TakenOver" in whole.shell("skep status || true"), True, poll_s=1)

@@ -4,7 +4,9 @@ import asyncio
 import re
 from base64 import b64encode
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -107,6 +109,21 @@ async def test_a_version_is_reused_after_docker_has_removed_its_label(p: Project
     objects[found.ref] = replace(found, labels={"com.docker.stack.namespace": "shop"})
     plan = await p.deploy()
     assert (plan.totals.restarts, changes(plan)) == (0, {"shop_key": "configured"})
+
+
+@simulated
+async def test_the_running_version_is_preferred_to_that_of_the_previous_spec(p: Project) -> None:
+    await p.deploy()
+    copy = replace(p.swarm.objects.all["secret", "shop_key"], id="copy", name="shop_key-0123abcd")
+    p.swarm.objects.all[copy.ref] = replace(copy, spec={**copy.spec, "Name": copy.name})
+    p.swarm.objects.contents[copy.id] = SECRET
+    live = next(one for one in p.swarm.services.listed() if one.name == "shop_db")
+    spec: Any = deepcopy(live.spec)
+    spec["TaskTemplate"]["ContainerSpec"]["Secrets"][0] |= {"SecretID": copy.id, "SecretName": copy.name}
+    spec["Labels"] = {name: value for name, value in live.labels.items() if not name.startswith("skep.")}
+    p.swarm.services.update(live.id, live.version, spec)
+    assert "DeployedElsewhere" in await status(p)
+    assert ((await p.deploy()).totals.restarts, p.mounted("shop_db", "Secret")[0]) == (0, copy.name)
 
 
 @simulated

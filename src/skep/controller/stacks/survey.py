@@ -21,7 +21,7 @@ from skep.model.state import Deploy, ServiceImage
 from skep.model.views import UnmanagedStackView
 from skep.planner.docker_limits import endpoint_refusal
 from skep.planner.service_spec import CONTROLLER_LABEL, WORKLOAD_LABEL
-from skep.planner.stack_objects import Inventory
+from skep.planner.stack_objects import Inventory, references
 from skep.ports import Engine, ObjectDriver
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
@@ -167,8 +167,12 @@ class Surveyor:
             return await self._with_versions(replace(survey, unreachable=str(error)))
 
     async def _with_versions(self, survey: Survey) -> Survey:
-        history = contents_of(survey.before.history) if survey.before else []
-        spec = await self.objects.with_versions(survey.spec, history, survey.driver, survey.inventory)
+        """Among equal versions, one in use is preferred. Only a live spec counts for that: it saves a restart."""
+        history, inventory = contents_of(survey.before.history) if survey.before else [], survey.inventory
+        if survey.manager:
+            running = {ref for service in survey.services.values() for ref in references(service.spec)}
+            inventory = replace(inventory, users={ref: who for ref, who in inventory.users.items() if ref in running})
+        spec = await self.objects.with_versions(survey.spec, history, survey.driver, inventory)
         return replace(survey, spec=spec, workloads=workloads_of(spec, survey.cluster.name))
 
     async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
