@@ -188,6 +188,7 @@ def assemble(settings: Settings, stack: AsyncExitStack, host: HostEngine, access
         wakeups=wakeups,
         mark_of_login=Logins(docker_folder(os.environ, home_or_root()), clock).mark,
         node_endpoints=_node_endpoints(settings),
+        shared_volumes=frozenset(settings.shared_volumes),
         logins=SshLogins(ssh, keys),
         fence=access.fence,
     )

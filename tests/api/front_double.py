@@ -37,6 +37,7 @@ from skep.model.views import (
     StackPlanView,
     UnmanagedStackView,
 )
+from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
 from skep.ports import Attach
 from skep.specs.parse import SourceFile
 from tests.fakes.logs import LogCluster
@@ -101,6 +102,24 @@ PAUSED = Condition(
 )
 
 
+class VolumesDouble:
+    """Answers with `listed` and `change`, and keeps the requests with their nodes."""
+
+    def __init__(self) -> None:
+        self.listed, self.change = VolumeListView(), VolumeChangeView("shop_data", "managers", "worker-1")
+        self.requests: list[tuple[VolumeRequest, str]] = []
+
+    async def list(self, cluster: str = "") -> VolumeListView:
+        return self.listed
+
+    async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
+        self.requests.append((request, node))
+        return self.change
+
+    async def remove(self, request: VolumeRequest) -> VolumeChangeView:
+        return await self.pin(request)
+
+
 class FrontDouble:
     """Files are JSON documents with `Name` and `Count`. Each reading of the views takes the next of `script`;
     the last one stays. An error in `error` is raised by every call."""
@@ -126,6 +145,7 @@ class FrontDouble:
         self.logins: dict[str, Mapping[str, str]] = {}
         self.processes: list[EchoProcess] = []
         self.containers = LogCluster()
+        self.volumes = VolumesDouble()
         self.node_lists = deque([NodeListView((NODE,))])
         self.drain_effects: tuple[DrainEffectView, ...] = ()
         self.drains: list[tuple[str, str, bool, bool]] = []

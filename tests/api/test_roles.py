@@ -54,6 +54,16 @@ def test_a_viewer_lists_nodes_and_cannot_change_them(tmp_path: Path) -> None:
     assert not front.drains
 
 
+def test_a_viewer_lists_volumes_and_cannot_change_them(tmp_path: Path) -> None:
+    front = FrontDouble()
+    with tls_running(front, tmp_path) as server:
+        viewer = server.authority.issue(Subject("eve", units=["skep:viewer"]))
+        assert server.ask(viewer, "GET", "/v1/volumes").status == 200
+        for action in ("pin", "remove"):
+            assert server.ask(viewer, "POST", f"/v1/volumes/data/{action}", b"{}").status == 403
+    assert not front.volumes.requests
+
+
 @pytest.mark.parametrize("route", ["GET /v1/new", "GET /v1/workloads/web/new", "WEBSOCKET /v1/status", "PUT /status"])
 def test_an_unlisted_route_requires_an_admin(route: str) -> None:
     assert "requires skep:admin" in TlsPeer("eve", Role.VIEWER).denial_reason(*route.split())

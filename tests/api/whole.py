@@ -1,7 +1,9 @@
 """A real core over the simulated world in real time, as the front of a server."""
 
 import asyncio
+from operator import attrgetter
 from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 from skep.api.control_plane_api import ImageName, Info
@@ -67,9 +69,16 @@ class LateFront(WholeFront):
         return self._life is not None and self.core.is_ready()
 
     def __getattr__(self, name: str) -> Any:
+        return self._late(name)
+
+    @property
+    def volumes(self) -> Any:
+        return SimpleNamespace(**{name: self._late(f"volumes.{name}") for name in ("list", "pin", "remove")})
+
+    def _late(self, name: str) -> Any:
         async def call(*arguments: Any, **named: Any) -> Any:
             self._starting = self._starting or asyncio.create_task(self.start())
             await asyncio.shield(self._starting)
-            return await getattr(self.core, name)(*arguments, **named)
+            return await attrgetter(name)(self.core)(*arguments, **named)
 
         return call

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from skep.cli import certs, leader, nodes, plugins, stack_tables, status, tables
+from skep.cli import certs, leader, nodes, plugins, stack_tables, status, tables, volumes
 from skep.cli.commands import COMMANDS
 from skep.cli.output import Table
 from skep.cli.tables import PROBLEM_STATES
@@ -32,6 +32,7 @@ def test_the_columns_of_keys_are_listed(columns: tuple[tuple[str, object], ...])
         tables.nodes([]),
         stack_tables.services([]),
         nodes.effects_table([]),
+        volumes.table([]),
         status.clusters([], []),
         status.engines({"engines": []}),
         plugins.plugins([]),

@@ -87,6 +87,7 @@ class Simulation:
     make_engines: Callable[[World, Gate], Engines] = GatedEngines
     logins: MachineLogins | None = None
     node_endpoints: dict[str, str] = field(default_factory=dict)
+    shared_volumes: frozenset[str] = frozenset()
 
     def begin(self, crash_at: int = 0) -> Life:
         """A new controller process; it takes over the term of any other one."""
@@ -117,6 +118,7 @@ class Simulation:
             clusters=clusters,
             wakeups=wakeups,
             node_endpoints=self.node_endpoints,
+            shared_volumes=self.shared_volumes,
             logins=self.logins,
             mark_of_login=self._mark_of_login,
         )

@@ -29,6 +29,7 @@ from skep.model.views import (
     RevisionView,
     UnmanagedStackView,
 )
+from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse, require_one
 
@@ -59,6 +60,19 @@ class LogStream(Protocol):
     def close(self) -> None: ...
 
 
+class VolumesApi(Protocol):
+    """The local volumes of Swarms. Without `force`, a change that loses data of a service raises RefusedError."""
+
+    async def list(self, cluster: str = "") -> VolumeListView:
+        """The volumes of one Swarm, or of all."""
+
+    async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
+        """Pin a volume to `node`, or else where it is."""
+
+    async def remove(self, request: VolumeRequest) -> VolumeChangeView:
+        """Give a volume's data up."""
+
+
 class ControlPlaneApi(Protocol):
     """The operations of the control plane. Every method may raise any SkepError; NotFoundError for an unknown key.
 
@@ -70,6 +84,8 @@ class ControlPlaneApi(Protocol):
     Writes return once the change is stored. It is reconciled later.
     """
 
+    @property
+    def volumes(self) -> VolumesApi: ...
     def info(self) -> Info: ...
 
     def leader_view(self) -> LeaderView:

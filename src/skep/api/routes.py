@@ -212,6 +212,7 @@ def create_api(
     app.include_lazily("/v1/events", routers.events)
     app.include_lazily("/v1/clusters", routers.clusters)
     app.include_lazily("/v1/nodes", routers.nodes)
+    app.include_lazily("/v1/volumes", routers.volumes)
     app.include_lazily("/v1/groups", lambda: routers.of_kind(Kind.GROUP))
     app.include_lazily("/v1/workloads", routers.workloads)
     app.include_lazily("/v1/stacks", routers.stacks)
@@ -279,6 +280,11 @@ class _Routers:
         from skep.api.cluster_routes import nodes_router
 
         return [nodes_router(self._front)]
+
+    def volumes(self) -> list[APIRouter]:
+        from skep.api.volume_routes import volumes_router
+
+        return [volumes_router(self._front)]
 
     def unmanaged_stacks(self) -> list[APIRouter]:
         from skep.api.stacks import unmanaged_router

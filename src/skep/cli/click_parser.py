@@ -286,8 +286,8 @@ def offered(kind: str, begun: str, values: Mapping[str, Any]) -> list[str]:
 
 
 def _names(client: Client, kind: str) -> list[str]:
-    if kind == "node":
-        return [plain(node["name"]) for node in client.get("/v1/nodes", ASK_S)["nodes"]]
+    if kind in ("node", "volume"):
+        return [plain(one["name"]) for one in client.get(f"/v1/{kind}s", ASK_S)[f"{kind}s"]]
     if kind == "key":
         return [view["key"] for view in objects(client.get("/v1/status", ASK_S))]
     return [view["name"] for view in client.get(f"/v1/{kind}s", ASK_S)]

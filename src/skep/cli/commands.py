@@ -517,6 +517,20 @@ def _stack_commands() -> tuple[Command, ...]:
     )
 
 
+def _volume_commands() -> tuple[Command, ...]:
+    volume = Parameter("name", metavar="VOLUME", completes="volume")
+    node = Parameter("node", metavar="[NODE]", required=False, default="", completes="node")
+    moves = Parameter("force", "--force", switch=True, help="Pin it even if data stays behind on another node.")
+    yes = Parameter("confirmed", "--yes", switch=True, help="Give the data up. [default: only show the plan]")
+    in_use = Parameter("force", "--force", switch=True, help="Like --yes, even if services mount the volume.")
+    common = (NODE_CLUSTER, WHY_FOR_EVENT, DRY_RUN)
+    return (
+        Command("volume ls", "volumes:ls", NODE_CLUSTER, OUTPUT),
+        Command("volume pin", "volumes:pin", volume, node, *common, moves, OUTPUT),
+        Command("volume rm", "volumes:rm", volume, *common, yes, in_use, OUTPUT),
+    )
+
+
 COMMANDS = (
     Command(
         "apply", "apply:apply", FILES, ADOPT, RESOLVE, STACK_FLAG, *STACK_OPTIONS, IF_GENERATION, WHY, *WAITS, OUTPUT
@@ -593,6 +607,7 @@ COMMANDS = (
     Command("node ls", "nodes:ls", NODE_CLUSTER, OUTPUT_WIDE),
     Command("drain", "nodes:drain", NODE, NODE_CLUSTER, WHY_FOR_EVENT, *DRAIN, OUTPUT),
     Command("activate", "nodes:activate", NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT),
+    *_volume_commands(),
     Command("cluster ls", "status:cluster_ls", OUTPUT),
     Command("cluster export", "status:cluster_export", Parameter("name", metavar="NAME", completes="cluster")),
     Command(
@@ -698,6 +713,7 @@ SECTIONS = {
     "workload": "Manage workloads.",
     "stack": "Deploy and manage stacks from Docker stack files.",
     "node": "List the nodes of Swarms.",
+    "volume": "List, pin and remove the local volumes of Swarms.",
     "cluster": "Show the clusters that workloads run on.",
     "plugin": "Manage external plugins, and find their leftovers.",
     "certs": "Create, renew, revoke and list TLS certificates.",

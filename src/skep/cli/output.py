@@ -80,6 +80,7 @@ COLOURS = {
     "running": 32,
     "complete": 32,
     "completed": 32,
+    "pinned": 32,
     "Refused": 31,
     "Failed": 31,
     "Failing": 31,
@@ -94,6 +95,8 @@ COLOURS = {
     "unhealthy": 31,
     "expired": 31,
     "broken": 31,
+    "unavailable": 31,
+    "left-behind": 31,
 }
 """ANSI colour (green or red) for the first word in a STATE column. Other words are yellow."""
 YELLOW = 33

@@ -57,6 +57,7 @@ from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view, with_error
 from skep.controller.volume_pins import Pins
+from skep.controller.volumes import Volumes
 from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
 from skep.controller.workloads import WorkloadBackend
 from skep.model.dataclass import dataclass
@@ -244,6 +245,9 @@ class ControlPlane:
         world.wakeups.listeners.append(self._drain_queue.cluster_changed)
         self._nodes = Nodes(
             world.clusters, world.static, self._drain_queue, self._groups_on, self.standing, world.clock
+        )
+        self.volumes = Volumes(
+            self.pins, self._nodes, world.clusters, engine_of, self._event_log, world.clock, self._require_records
         )
 
     def _new_commands(self) -> Commands:

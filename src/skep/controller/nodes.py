@@ -93,12 +93,18 @@ class Nodes:
         members = (replace(one, machine=machines.get(one.node_id, _Machine()).id) for one in view.members)
         return replace(view, members=tuple(members))
 
-    async def _find(self, name: str, cluster: str) -> _Found:
+    async def find_alive(self, name: str, cluster: str) -> NodeView:
+        """Find a node by any of its names. A machine that has joined again also has an old node, which is ignored."""
+        return self._view(await self._find(name, cluster, prefers_alive=True))
+
+    async def _find(self, name: str, cluster: str, *, prefers_alive: bool = False) -> _Found:
         """Find the one node that a request may change."""
         found, errors = await self._search(cluster)
         matches = [one for one in found if name in one.names]
         if not matches and len(name) >= ID_PREFIX_MIN:
             matches = [one for one in found if one.node.id.startswith(name)]
+        if prefers_alive and len({address_of(one.node) for one in matches}) == 1:
+            matches = [one for one in matches if one.node.state != "down"] or matches
         if errors and not any(one.node.id == name for one in matches):
             advice = f". It may have a node {name} too: add --cluster {matches[0].cluster}" if matches else ""
             raise UnavailableError("; ".join(errors) + advice)
@@ -116,27 +122,30 @@ class Nodes:
     def _not_found(self, name: str, cluster: str, found: Sequence[_Found]) -> SkepError:
         from difflib import get_close_matches  # noqa: PLC0415 - slow to import
 
-        for other in () if cluster else filter(self._why_no_swarm, self._static.names()):
+        for other in () if cluster else filter(self.why_no_swarm, self._static.names()):
             if not found or any(name in (e.source, e.hostname) for e in self._static.known(other).engines):
-                return RefusedError(self._why_no_swarm(other))
+                return RefusedError(self.why_no_swarm(other))
         similar = get_close_matches(name, {known for one in found for known in one.names})
         similar = sorted(one.node.hostname for one in found if name in one.node.hostname)[:3] or similar
         advice = f"Did you mean {' or '.join(similar)}?" if similar else "List the nodes with `skep node ls`"
         return NotFoundError(f"there is no node {name}{f' in cluster {cluster}' if cluster else ''}. {advice}")
 
-    def _why_no_swarm(self, cluster: str) -> str:
+    def why_no_swarm(self, cluster: str, subject: str = "nodes to list, drain or activate") -> str:
+        """The refusal for a cluster that is known to be no Swarm, or ""."""
         why = NO_SWARM.get(self._static.known(cluster).kind) if self._static.has(cluster) else None
-        return (
-            f"only Swarms have nodes to list, drain or activate. Cluster {cluster} is not a Swarm: {why}" if why else ""
-        )
+        return f"only Swarms have {subject}. Cluster {cluster} is not a Swarm: {why}" if why else ""
 
-    async def _search(self, cluster: str) -> tuple[Sequence[_Found], Sequence[str]]:
-        """Return the nodes, and an error for each Swarm that is unreachable."""
+    async def names(self, cluster: str) -> Sequence[str]:
+        """The name of this cluster, or those of all. Raises NotFoundError for an unknown one."""
         names = await self._clusters.names()
         if cluster and cluster not in names:
             raise NotFoundError(unplaced(cluster, names))
-        results = await asyncio.gather(*map(self._nodes_of, [cluster] if cluster else names))
-        if why := self._why_no_swarm(cluster):
+        return [cluster] if cluster else names
+
+    async def _search(self, cluster: str) -> tuple[Sequence[_Found], Sequence[str]]:
+        """Return the nodes, and an error for each Swarm that is unreachable."""
+        results = await asyncio.gather(*map(self._nodes_of, await self.names(cluster)))
+        if why := self.why_no_swarm(cluster):
             raise RefusedError(why)
         return [one for found, _ in results for one in found], [error for _, error in results if error]
 
@@ -145,7 +154,7 @@ class Nodes:
             async with asyncio.timeout(LIST_S):
                 nodes = await (await self._clusters.manager(cluster)).nodes()
         except (SkepError, TimeoutError) as error:
-            if self._why_no_swarm(cluster):
+            if self.why_no_swarm(cluster):
                 return [], ""
             if isinstance(error, UnavailableError):
                 self._clusters.doubt(cluster)

@@ -120,6 +120,18 @@ SETTINGS: Final[tuple[Setting, ...]] = (
         repeated=True,
         in_file="[clusters.NAME]",
     ),
+    Setting(
+        "shared_volumes",
+        "--shared-volumes",
+        "SKEP_SHARED_VOLUMES",
+        str,
+        "",
+        "NAME=true",
+        "The local volumes of this Swarm lie on a file system that all its nodes share, so skep pins none.",
+        shown="none",
+        repeated=True,
+        in_file="[clusters.NAME]",
+    ),
     _setting(
         "web_listen",
         "",
@@ -336,6 +348,7 @@ class Settings:
     clusters: tuple[StaticCluster, ...]
     cluster_tls: tuple[ClusterTls, ...]
     node_endpoint: tuple[NodeEndpoint, ...]
+    shared_volumes: tuple[str, ...]
     web_listen: str
     web_servers: str
     insecure_http: str
@@ -427,6 +440,17 @@ The template then replaces [skep's own SSH login](instance-plugins.md#how-skep-r
 
 The template can be any kind of endpoint, and uses the cluster's TLS files. `{address}` is the node's IP address in the
 Swarm, and `{hostname}` is its name in `docker node ls`. skep rejects values that are not a plain address or host name.
+
+## Volumes on a shared file system
+
+skep [pins local volumes](volumes.md) to their node. If all nodes of a Swarm keep their volumes on one shared file
+system, turn that off:
+
+    [clusters.prod]
+    shared_volumes = true
+
+The same as a flag: `--shared-volumes prod=true`. For a Swarm that skep formed, omit `endpoints`. skep then removes the
+pins of the services that it manages. That restarts no container.
 
 ## Over TLS
 

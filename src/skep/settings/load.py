@@ -62,7 +62,9 @@ T = TypeVar("T")
 _FOLDER_FILES: Final = ("ca.pem", "cert.pem", "key.pem")
 _FILE_KEYS: Final = ("tlscacert", "tlscert", "tlskey")
 _TLS_KEYS: Final = ("cert_path", *_FILE_KEYS)
-_KEYS: Final = ("endpoints", *_TLS_KEYS, "node_endpoint")
+_SWARM_KEYS: Final = ("node_endpoint", "shared_volumes")
+"""These need no endpoints, because a manager group may form the cluster."""
+_KEYS: Final = ("endpoints", *_TLS_KEYS, *_SWARM_KEYS)
 _TLS_SCHEMES: Final = ("tcp://", "https://")
 
 
@@ -73,6 +75,7 @@ class ClusterSources(NamedTuple):
     clusters: Sequence[Given]
     tls: Sequence[Given]
     node_endpoints: Sequence[Given]
+    shared_volumes: Sequence[Given]
 
 
 class Clusters(NamedTuple):
@@ -81,6 +84,7 @@ class Clusters(NamedTuple):
     clusters: tuple[StaticCluster, ...]
     tls: tuple[ClusterTls, ...]
     node_endpoints: tuple[NodeEndpoint, ...]
+    shared_volumes: tuple[str, ...]
     faults: tuple[Fault, ...]
 
 
@@ -106,7 +110,25 @@ def read_clusters(sources: ClusterSources) -> Clusters:
     templates = _node_templates(tables, sources.node_endpoints, faults)
     tls = tuple(_tls(files, named, endpoints, templates, faults))
     faults += _tls_conflicts(tls, files)
-    return Clusters(clusters, tls, tuple(NodeEndpoint(*one) for one in templates.items()), tuple(faults))
+    shared = _with_shared_volumes(tables, sources.shared_volumes, faults)
+    return Clusters(clusters, tls, tuple(NodeEndpoint(*one) for one in templates.items()), shared, tuple(faults))
+
+
+def _with_shared_volumes(
+    tables: Mapping[str, _Read[Mapping[str, object]]], words: Sequence[Given], faults: list[Fault]
+) -> tuple[str, ...]:
+    """The clusters whose `shared_volumes` is true."""
+    found: dict[str, bool] = {}
+    for name, table in tables.items():
+        given = Given(table.value.get("shared_volumes", False), f"{table.given.place}.shared_volumes", table.given.file)
+        found[name] = given.value is True
+        if not isinstance(given.value, bool):
+            faults.append(given.fault("must be true or false, without quotes"))
+    for name, one in _values_by_name(words, "NAME=true|false", faults).items():
+        found[name] = one.value == "true"
+        if one.value not in ("true", "false"):
+            faults.append(one.given.fault(f"{name}: must be true or false"))
+    return tuple(name for name, is_shared in found.items() if is_shared)
 
 
 def _node_templates(
@@ -196,7 +218,7 @@ def _endpoints_of_tables(
         given = Given(endpoints, f"{one.given.place}.endpoints", one.given.file)
         if isinstance(endpoints, list) and endpoints and all(isinstance(word, str) for word in endpoints):
             found[name] = _Read(",".join(endpoints), given)
-        elif endpoints is not None or "node_endpoint" not in one.value:
+        elif endpoints is not None or one.value.keys().isdisjoint(_SWARM_KEYS):
             faults.append(given.fault('must be a list of URLs, such as ["tcp://10.0.0.1:2376"]'))
     return found
 
@@ -417,7 +439,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
     faults += _other_faults(given, state_dir, socket, values)
     words = {name: _words(row, flags, env) for name, row in _REPEATED.items()}
     clusters = read_clusters(
-        ClusterSources(inner.get("clusters"), words["clusters"], words["cluster_tls"], words["node_endpoint"])
+        ClusterSources(inner.get("clusters"), *(words[name] for name in ("clusters", "cluster_tls", *_SWARM_KEYS)))
     )
     faults += clusters.faults
     store = store_values(given, values, state_dir, clusters, faults)
@@ -425,7 +447,7 @@ def load(flags: Flags, env: Mapping[str, str], *, uid: int | None = None, cores:
         raise InvalidError(faults)
     values["call_limit"] = values["call_limit"] or 2 * (cores or os.cpu_count() or 1)
     made: dict[str, Any] = {**values, **tls_paths(given), **store}
-    made |= {"state_dir": state_dir, "config": config, "socket": socket}
+    made |= {"state_dir": state_dir, "config": config, "socket": socket, "shared_volumes": clusters.shared_volumes}
     return Settings(**made, clusters=clusters.clusters, cluster_tls=clusters.tls, node_endpoint=clusters.node_endpoints)
 
 

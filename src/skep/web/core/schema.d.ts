@@ -325,6 +325,14 @@ export interface Overview {
   replicas: Array<ReplicaSummary>;
 }
 
+export interface PinBody {
+  cluster?: string;
+  why?: string;
+  force?: boolean;
+  dryRun?: boolean;
+  node?: string;
+}
+
 export interface PlanBody {
   files: Array<FileBody>;
   adopt?: boolean;
@@ -576,4 +584,37 @@ export interface UnmanagedStackView {
   name: string;
   cluster: string;
   services: number;
+}
+
+export interface VolumeBody {
+  cluster?: string;
+  why?: string;
+  force?: boolean;
+  dryRun?: boolean;
+}
+
+export interface VolumeChangeView {
+  volume: string;
+  cluster: string;
+  node: string;
+  steps: Array<string>;
+  losses: Array<string>;
+  notes: Array<string>;
+  error: string;
+}
+
+export interface VolumeListView {
+  volumes: Array<VolumeView>;
+  errors: Array<string>;
+}
+
+export type VolumeState = "pinned" | "not-pinned" | "unavailable" | "lost" | "left-behind" | "split" | "remote" | "unknown";
+
+export interface VolumeView {
+  name: string;
+  cluster: string;
+  state: VolumeState;
+  node: string;
+  nodeId: string;
+  services: Array<string>;
 }

@@ -1,0 +1,52 @@
+"""The routes of the local volumes of Swarms."""
+
+from fastapi import APIRouter, Request
+
+from skep.api.bodies import StrictRoute, Why
+from skep.api.control_plane_api import ControlPlaneApi, who
+from skep.api.errors import COMMON_ERRORS, problems
+from skep.api.schemas import Body, answer
+from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
+
+
+class VolumeBody(Body):
+    """cluster: the volume's cluster; defaults to searching all. why: a reason, shown in events. force: go ahead even
+    if services lose data. dryRun: only report the plan."""
+
+    cluster: str = ""
+    why: Why = ""
+    force: bool = False
+    dry_run: bool = False
+
+    def about(self, volume: str, request: Request) -> VolumeRequest:
+        return VolumeRequest(volume, who(request), self.cluster, self.why, self.force, self.dry_run)
+
+
+class PinBody(VolumeBody):
+    """node: any name of the node; defaults to the one that has the volume. The other fields are as for a removal."""
+
+    node: str = ""
+
+
+def volumes_router(front: ControlPlaneApi) -> APIRouter:
+    """The routes below /v1/volumes."""
+    router = APIRouter(tags=["volumes"], route_class=StrictRoute, responses=COMMON_ERRORS | problems(404, 409))
+    change, with_body = answer(VolumeChangeView), problems(415, 502)
+
+    @router.get("", response_model=answer(VolumeListView), operation_id="list_volumes")
+    async def volumes(cluster: str = "") -> VolumeListView:
+        """List the local volumes of one Swarm, or of all, with their nodes."""
+        return await front.volumes.list(cluster)
+
+    @router.post("/{name}/pin", response_model=change, operation_id="pin_volume", responses=with_body)
+    async def pin(name: str, request: Request, body: PinBody | None = None) -> VolumeChangeView:
+        """Keep a volume's services on its node, or name that node. Deletes no data."""
+        body = body or PinBody()
+        return await front.volumes.pin(body.about(name, request), body.node)
+
+    @router.post("/{name}/remove", response_model=change, operation_id="remove_volume", responses=with_body)
+    async def remove(name: str, request: Request, body: VolumeBody | None = None) -> VolumeChangeView:
+        """Give a volume's data up, and delete it on its node."""
+        return await front.volumes.remove((body or VolumeBody()).about(name, request))
+
+    return router

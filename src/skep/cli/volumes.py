@@ -1,0 +1,106 @@
+"""The commands `volume ls`, `volume pin` and `volume rm`."""
+
+from __future__ import annotations
+
+from skep.blocking_http import quoted
+from skep.cli.output import Failure, Table, emit, flush, plain, show_whole
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from skep.cli.client import Client
+    from skep.cli.tables import View
+
+CHANGE_S = 180.0
+"""The server asks every node for its volumes, and waits for containers to stop before it deletes one."""
+
+
+def ls(client: Client, cluster: str, form: str) -> None:
+    """List the local volumes of all Swarms, with their nodes.
+
+    Exits 1 if a Swarm is unreachable. Its volumes are listed as last seen, with the state `unknown`.
+
+    \b
+    Examples:
+      skep volume ls
+      skep volume ls --cluster production -o json
+    """
+    found = client.get(f"/v1/volumes?cluster={quoted(cluster)}")
+    volumes, errors = found["volumes"], found["errors"]
+    nothing = [] if errors else ["No service on a Swarm has a volume that skep pins."]
+    emit(volumes, form, lambda: show_whole(table(volumes)) if volumes else nothing)
+    if errors:
+        flush()
+        raise Failure("\n".join(map(plain, errors)))
+
+
+def table(volumes: list[View]) -> Table:
+    """A line for each volume. The cluster is shown if there are several."""
+    columns = 5 if len({one["cluster"] for one in volumes}) > 1 else 4
+    rows = ((one["name"], one["node"], one["state"], ",".join(one["services"]), one["cluster"]) for one in volumes)
+    return Table(("VOLUME", "NODE", "STATE", "SERVICES", "CLUSTER")[:columns], tuple(row[:columns] for row in rows))
+
+
+def pin(client: Client, name: str, node: str, cluster: str, why: str, dry_run: bool, force: bool, form: str) -> None:
+    """Keep a volume's services on the node that has its data.
+
+    Without NODE, pins the volume where it is. Its services may restart. With NODE, names the node of a volume that is
+    new, or whose node is unknown or lost. Volumes that share a service are pinned together.
+
+    No data is copied or deleted. A pin that leaves data behind, or starts a service without it, needs --force.
+
+    \b
+    Examples:
+      skep volume pin shop_data
+      skep volume pin shop_data worker-2 --dry-run
+      skep volume pin shop_data worker-2 --force --why "disk failed"
+    """
+    body = {"node": node.removeprefix("node/"), "cluster": cluster, "why": why, "force": force, "dryRun": dry_run}
+    change = client.post(_path(name, "pin"), body, CHANGE_S)
+    state = "pinned" if change["steps"] else "already pinned"
+    done = f"Volume {name} is {state} to node {change['node']}."
+    _show(change, form, "Nothing was changed." if dry_run and change["steps"] else done)
+    if dry_run and change["losses"] and not force:
+        raise Failure(f"pinning volume {name} to node {change['node']} needs --force")
+
+
+def rm(
+    client: Client, name: str, cluster: str, why: str, dry_run: bool, confirmed: bool, force: bool, form: str
+) -> None:
+    """Give a volume's data up, so that its machine may be replaced.
+
+    Removes the pin, and deletes the volume if skep can reach its node. Without --yes or --force, it only shows the
+    plan. A volume that a service mounts needs --force: the service then starts on an empty volume on another node.
+
+    \b
+    Examples:
+      skep volume rm shop_data
+      skep volume rm shop_data --yes --why "the shop is closed"
+    """
+    is_plan = dry_run or not (confirmed or force)
+    body = {"cluster": cluster, "why": why, "force": force, "dryRun": is_plan}
+    change = client.post(_path(name, "remove"), body, CHANGE_S)
+    done = f"The data of volume {name} is given up."
+    _show(change, form, "Nothing was changed." if is_plan else "" if change["error"] else done)
+    if change["error"]:
+        raise Failure(plain(change["error"]))
+    if is_plan and change["losses"] and not force:
+        raise Failure(f"a service mounts volume {name}. Remove the service first, or use --force")
+    if is_plan and not dry_run:
+        raise Failure(f"to give the data of volume {name} up, add --yes")
+
+
+def _show(change: View, form: str, end: str) -> None:
+    lines = [
+        *(f"Warning: {one}" for one in change["losses"]),
+        *(f"- {one}" for one in change["steps"]),
+        *(f"Note: {one}" for one in change["notes"]),
+        end,
+    ]
+    emit(change, form, lambda: [plain(line) for line in lines if line])
+    flush()
+
+
+def _path(name: str, action: str) -> str:
+    if not name.strip(".") or "/" in name:
+        raise Failure(f"{name!r} is not a volume's name. List the volumes with `skep volume ls`")
+    return f"/v1/volumes/{quoted(name)}/{action}"

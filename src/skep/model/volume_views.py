@@ -1,0 +1,61 @@
+"""What the API says about volumes."""
+
+from skep.model.dataclass import dataclass
+from skep.model.volumes import VolumeSite, VolumeState
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeView:
+    """A local volume of a Swarm. `node` is a host name, and is empty if unknown. `services` are those that mount it."""
+
+    name: str
+    cluster: str
+    state: VolumeState
+    node: str = ""
+    node_id: str = ""
+    services: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeListView:
+    """`errors` has a line for each unreachable Swarm. Its stored volumes are listed with the state `unknown`."""
+
+    volumes: tuple[VolumeView, ...] = ()
+    errors: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeRequest:
+    """A request to change a volume. An empty `cluster` stands for the only Swarm that has it."""
+
+    volume: str
+    who: str
+    cluster: str = ""
+    why: str = ""
+    force: bool = False
+    dry_run: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class VolumeChangeView:
+    """The plan of a request, which has been carried out unless it was a dry run.
+
+    node: the node that the volume is pinned to afterwards, if any.
+    steps: a sentence for each change. Empty if there is nothing to change.
+    losses: the consequences that need `force`, the worst first.
+    error: why the data is still on its node, although skep tried to delete it.
+    """
+
+    volume: str
+    cluster: str
+    node: str = ""
+    steps: tuple[str, ...] = ()
+    losses: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    error: str = ""
+
+
+def view_of(site: VolumeSite, cluster: str) -> VolumeView:
+    """A site as the API shows it."""
+    node, node_id = (site.pin.node_name, site.pin.node_id) if site.pin else ("", "")
+    return VolumeView(site.volume, cluster, site.state, node, node_id, site.services)
