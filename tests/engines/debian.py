@@ -77,6 +77,13 @@ def debian() -> Debian:
     return Debian(folder / "disk.tar", folder / "apt")
 
 
+def engine_programs(folder: Path) -> Path:
+    """Unpack that Debian's dockerd and containerd into `folder`, and return it. They run on this host too."""
+    for package in ("docker.io", "containerd"):
+        subprocess.run(["dpkg-deb", "--extract", debian().repository / f"{package}.deb", folder], check=True)
+    return folder
+
+
 def _build(folder: Path) -> None:
     if shutil.which("mmdebstrap") is None:
         raise EngineMissingError("tests with SSH hosts need mmdebstrap: scripts/setup --dev installs it")

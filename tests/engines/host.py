@@ -23,7 +23,7 @@ _COMMAND = (
     'ip link set lo up; ip address add "$1/32" dev lo; "$2" "$3" "$1" "$0" & dns=$1; shift 3; '
     'if [ -n "$LISTEN_FDS" ]; then export LISTEN_PID=$$; exec 3<&"$LISTENER"; fi; '
     'exec dockerd --config-file "$0/daemon.json" --data-root "$0/d" --exec-root "$0/x" --dns "$dns" '
-    '--pidfile "$0/pid" -H "unix://$0/docker.sock" --storage-driver overlay2 --log-level warn "$@"'
+    '--pidfile "$0/pid" -H "unix://$0/docker.sock" --storage-driver "$DRIVER" --log-level warn "$@"'
 )
 NAME_SERVER = "10.255.255.53"
 RESOLVER = Path(__file__).with_name("resolver.py")
@@ -70,10 +70,13 @@ class EngineMissingError(AssertionError):
 
 
 @contextlib.contextmanager
-def host_engine(options: Sequence[str] = (), listener: socket.socket | None = None) -> Iterator[HostEngine]:
+def host_engine(
+    options: Sequence[str] = (), listener: socket.socket | None = None, *, containerd_store: Path | None = None
+) -> Iterator[HostEngine]:
     """An engine from an empty disk, with all that it made removed at the end.
 
     `options` are dockerd's. With `-H fd://` it takes connections of `listener`, a socket of our own network.
+    `containerd_store` holds the programs of a newer engine, which runs with that image store (debian.engine_programs).
     The folder is short and under /tmp, since the paths of its machines' sockets have at most 107 bytes.
     """
     missing = [name for name in ("dockerd", "docker", "unshare", "ip") if shutil.which(name) is None]
@@ -82,9 +85,13 @@ def host_engine(options: Sequence[str] = (), listener: socket.socket | None = No
             f"tests marked docker need {', '.join(missing)} on the PATH: scripts/test installs them"
         )
     folder = Path(tempfile.mkdtemp(prefix="skep-", dir="/tmp"))
-    (folder / "daemon.json").write_text("{}")
+    (folder / "daemon.json").write_text('{"features": {"containerd-snapshotter": true}}' if containerd_store else "{}")
     passed = (listener.fileno(),) if listener else ()
     environ = os.environ | ({"LISTEN_FDS": "1", "LISTENER": str(passed[0])} if passed else {})
+    environ |= {"DRIVER": "overlay2"}
+    if containerd_store:
+        path = f"{containerd_store}/usr/sbin:{containerd_store}/usr/bin:{environ['PATH']}"
+        environ |= {"DRIVER": "overlayfs", "PATH": path}
     with (folder / "log").open("wb") as log:
         process = subprocess.Popen(
             ["unshare", "--net", "bash", "-c", _COMMAND, str(folder), NAME_SERVER, sys.executable, RESOLVER, *options],

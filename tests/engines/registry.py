@@ -10,6 +10,7 @@ import hashlib
 import io
 import json
 import shutil
+import socket
 import sys
 import tarfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -20,6 +21,7 @@ REPOSITORY, TAG = "team/web", "1"
 MANIFEST_TYPE = "application/vnd.docker.distribution.manifest.v2+json"
 _CONFIG = "application/vnd.docker.container.image.v1+json"
 _LAYER = "application/vnd.docker.image.rootfs.diff.tar.gzip"
+_TLS_HANDSHAKE = b"\x16"
 
 
 def digest_of(data: bytes) -> str:
@@ -54,23 +56,29 @@ def manifest_of(settings: bytes, layers: list[bytes]) -> bytes:
 
 _TAR = _layer()
 _BLOB = gzip.compress(_TAR, 1, mtime=0)
-_SETTINGS = json.dumps(
-    {
-        "architecture": "amd64",
-        "os": "linux",
-        "config": {"Cmd": ["sh", "-c", "trap exit TERM; while :; do sleep 1; done"], "Env": ["PATH=/bin"]},
-        "rootfs": {"type": "layers", "diff_ids": [digest_of(_TAR)]},
-    }
-).encode()
-MANIFEST = manifest_of(_SETTINGS, [_BLOB])
 
-_FILES = {
-    f"/v2/{REPOSITORY}/manifests/{TAG}": (MANIFEST_TYPE, MANIFEST),
-    f"/v2/{REPOSITORY}/manifests/{digest_of(MANIFEST)}": (MANIFEST_TYPE, MANIFEST),
-    f"/v2/{REPOSITORY}/blobs/{digest_of(_SETTINGS)}": (_CONFIG, _SETTINGS),
-    f"/v2/{REPOSITORY}/blobs/{digest_of(_BLOB)}": (_LAYER, _BLOB),
-    "/v2/": ("application/json", b"{}"),
-}
+
+def _settings(build: int) -> bytes:
+    config = {"Cmd": ["sh", "-c", "trap exit TERM; while :; do sleep 1; done"], "Env": ["PATH=/bin", f"BUILD={build}"]}
+    layers = {"type": "layers", "diff_ids": [digest_of(_TAR)]}
+    return json.dumps({"architecture": "amd64", "os": "linux", "config": config, "rootfs": layers}).encode()
+
+
+def files_of(build: int) -> dict[str, tuple[str, bytes]]:
+    """The media type and content by path. Builds differ in their variable BUILD."""
+    settings = _settings(build)
+    manifest = manifest_of(settings, [_BLOB])
+    return {
+        f"/v2/{REPOSITORY}/manifests/{TAG}": (MANIFEST_TYPE, manifest),
+        f"/v2/{REPOSITORY}/manifests/{digest_of(manifest)}": (MANIFEST_TYPE, manifest),
+        f"/v2/{REPOSITORY}/blobs/{digest_of(settings)}": (_CONFIG, settings),
+        f"/v2/{REPOSITORY}/blobs/{digest_of(_BLOB)}": (_LAYER, _BLOB),
+        "/v2/": ("application/json", b"{}"),
+    }
+
+
+MANIFEST = manifest_of(_settings(1), [_BLOB])
+_FILES = files_of(1)
 
 
 class Registry(BaseHTTPRequestHandler):
@@ -80,6 +88,14 @@ class Registry(BaseHTTPRequestHandler):
         """The media type and content of the requested file."""
         return _FILES.get(self.path)
 
+    def handle(self) -> None:
+        """Refuse TLS as Go's servers do. Only then does the containerd image store try plain HTTP."""
+        if self.connection.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE:
+            self.connection.recv(2**16)
+            self.wfile.write(b"HTTP/1.0 400 Bad Request\r\n\r\n")
+        else:
+            super().handle()
+
     def do_GET(self) -> None:
         self._answer(with_body=True)
 
@@ -88,9 +104,9 @@ class Registry(BaseHTTPRequestHandler):
 
     def _answer(self, *, with_body: bool) -> None:
         if self.password and self.headers.get("Authorization") != self.password:
-            return self._give(401, "application/json", _error("UNAUTHORIZED", "authentication required"), with_body)
+            return self._give(401, "application/json", error_body("UNAUTHORIZED", "authentication required"), with_body)
         if (found := self.find()) is None:
-            return self._give(404, "application/json", _error("MANIFEST_UNKNOWN", "manifest unknown"), with_body)
+            return self._give(404, "application/json", error_body("MANIFEST_UNKNOWN", "manifest unknown"), with_body)
         return self._give(200, *found, with_body)
 
     def _give(self, status: int, kind: str, data: bytes, with_body: bool) -> None:
@@ -109,7 +125,7 @@ class Registry(BaseHTTPRequestHandler):
         """Nothing: the test's output is pytest's."""
 
 
-def _error(code: str, message: str) -> bytes:
+def error_body(code: str, message: str) -> bytes:
     return json.dumps({"errors": [{"code": code, "message": message}]}).encode()
 
 
