@@ -5,8 +5,10 @@ import re
 import pytest
 from playwright.sync_api import Page, expect
 
+from tests.e2e.exec_checks import outcomes
 from tests.e2e.proxied import workload
 from tests.e2e.test_exec import serving
+from tests.e2e.waiting import eventually
 from tests.engines.host import HostEngine
 from tests.web.browser import checked_page, chromium, visit
 
@@ -53,3 +55,11 @@ def test_the_page_shows_logs_and_runs_vi_and_top(host_engine: HostEngine) -> Non
         expect(screen).to_contain_text(re.compile(r"\^C.*/ #"))
         run(page, "exit 7")
         expect(page.get_by_text("The shell in app.1 exited with code 7.")).to_be_visible()
+
+        page.get_by_role("button", name="Open a new shell").click()
+        expect(page.get_by_text("Connected to app.1")).to_be_visible()
+        run(page, "sleep 999")
+        eventually(lambda: "sleep 999" in skep.run("exec", "app.1", "ps", text=""), True)
+        page.evaluate("location.hash = '#/'")
+        eventually(lambda: "the client disconnected" in outcomes(skep), True)
+        assert not re.findall(r"root +(sh|sleep 999)$", skep.run("exec", "app.1", "ps", text=""), re.MULTILINE)
