@@ -71,7 +71,7 @@ def _step(cluster: LargeCluster, steps: dict[str, Work], name: str, objects: int
 async def _measure(workloads: int, swarm: bool) -> Result:
     cluster, steps = LargeCluster(workloads // 10, swarm=swarm), dict[str, Work]()
     await cluster.fill(workloads)
-    before_mib = _resident_mib()
+    before_mib = resident_mib()
     async with contextlib.AsyncExitStack() as stack:
         with _step(cluster, steps, "takeover"):
             core = await stack.enter_async_context(cluster.running())
@@ -80,7 +80,7 @@ async def _measure(workloads: int, swarm: bool) -> Result:
         await asyncio.sleep(RESYNC_S / 2)
         with _step(cluster, steps, "idle resync"):
             await asyncio.sleep(RESYNC_S * 0.65)
-        memory_mib = _resident_mib() - before_mib
+        memory_mib = resident_mib() - before_mib
         await _change(cluster, core, workloads, steps)
         await _require_converged(cluster, core, workloads)
     return Result(steps, memory_mib)
@@ -112,7 +112,8 @@ async def _require_converged(cluster: LargeCluster, core: ControlPlane, workload
     assert list(cluster.replicas().values()) == [REPLICAS] * workloads
 
 
-def _resident_mib() -> float:
+def resident_mib() -> float:
+    """The resident memory of this process."""
     return int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize() / 2**20
 
 

@@ -83,6 +83,13 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return self.create_task(call())
 
 
+class InlineThreads(VirtualLoop):
+    """Runs at once what a route hands to a thread."""
+
+    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
+        return self.computed(func, *args)
+
+
 def run(main: Callable[[], Awaitable[T]], max_virtual_s: float = 3600.0, loop: type[VirtualLoop] = VirtualLoop) -> T:
     """What `main()` returns, run in virtual time from 0 s on. StuckError when it can't end within `max_virtual_s`."""
 

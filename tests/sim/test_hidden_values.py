@@ -32,7 +32,7 @@ from tests.log_lines import capture_logs
 from tests.sim.container_run import farm
 from tests.sim.controller import Simulation, managers, simulation
 from tests.sim.faults import Gate, GatedEngines
-from tests.sim.loop import VirtualLoop, run
+from tests.sim.loop import InlineThreads, run
 from tests.sim.stack_files import request
 from tests.sim.world import World
 
@@ -182,13 +182,6 @@ class Echo:
 
 
 # --- Everything that must be free of markers
-
-
-class InlineThreads(VirtualLoop):
-    """Runs at once what a route hands to a thread."""
-
-    def run_in_executor(self, executor: Any, func: Any, *args: Any) -> Any:
-        return self.computed(func, *args)
 
 
 class Front:

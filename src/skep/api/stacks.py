@@ -38,6 +38,9 @@ from skep.specs.stack import request_text
 if TYPE_CHECKING:
     from skep.specs.compose.reader import Stack
 
+VIEWS_AT_ONCE = 200
+"""Services that are described before the event loop gets a turn."""
+
 Names = Annotated[list[Annotated[str, Field(max_length=FILE_NAME_MAX)]], Field(max_length=FILES_MAX, fail_fast=True)]
 
 
@@ -162,7 +165,12 @@ def services_router(front: ControlPlaneApi) -> APIRouter:
     async def services(name: str, service: Annotated[list[str], Query(default_factory=list)]) -> list[StackServiceView]:
         """List the services with their replicas. service: only this one; may be repeated."""
         members = _select_services(await front.view(Key(Kind.STACK, name)), service)
-        return await asyncio.gather(*(_service_view(front, member) for member in members))
+        views: list[StackServiceView] = []
+        for start in range(0, len(members), VIEWS_AT_ONCE):
+            views += await asyncio.gather(
+                *(_service_view(front, one) for one in members[start : start + VIEWS_AT_ONCE])
+            )
+        return views
 
     @router.get(
         "/{name}/logs",

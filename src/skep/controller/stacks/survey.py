@@ -5,6 +5,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 
+from skep.controller.aside import aside
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
 from skep.controller.engines import StaticClusters
 from skep.controller.repository import SpecCatalog
@@ -173,7 +174,8 @@ class Surveyor:
             running = {ref for service in survey.services.values() for ref in references(service.spec)}
             inventory = replace(inventory, users={ref: who for ref, who in inventory.users.items() if ref in running})
         spec = await self.objects.with_versions(survey.spec, history, survey.driver, inventory)
-        return replace(survey, spec=spec, workloads=workloads_of(spec, survey.cluster.name))
+        workloads = await aside([spec], lambda: workloads_of(spec, survey.cluster.name))
+        return replace(survey, spec=spec, workloads=workloads)
 
     async def unmanaged_stacks(self) -> tuple[UnmanagedStackView, ...]:
         """The stacks on all reachable Swarms that this skep does not manage."""

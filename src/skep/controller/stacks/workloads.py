@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 
+from skep.controller.aside import aside
 from skep.controller.repository import SpecCatalog
 from skep.controller.stacks.history import adopts, stack_of
 from skep.controller.workload_index import stack_term
@@ -47,7 +48,7 @@ class OwnedWorkloads:
         self, stack: SpecDocument, cluster: str, owned: Mapping[str, SpecDocument], views: Mapping[str, KeyView]
     ) -> tuple[ServiceFacts, ...]:
         """The planner's input for each declared or owned service. `views` go by workload name."""
-        wanted = {} if stack.removed else wanted_workloads(stack.spec, cluster)
+        wanted = {} if stack.removed else await aside([stack.spec], lambda: wanted_workloads(stack.spec, cluster))
         dependencies = {one.name: one.depends_on for one in stack_of(stack.spec).contents.services}
         facts = []
         for name in sorted({*wanted, *owned}):
