@@ -4,6 +4,7 @@ import pytest
 
 from skep.model.spec import Device, Gpus
 from skep.model.stack import Dependency
+from skep.specs.compose.reader import ServiceChange
 from skep.specs.stack_service import workload_of
 from tests.specs.compose.reading import container, errors, read, task, web
 
@@ -120,3 +121,24 @@ def test_engine_keys_reach_the_workload_but_not_the_swarm() -> None:
     assert (spec.devices, spec.ports[0].host_ip) == ((Device("/dev/a", "/dev/b", "r"),), "127.0.0.1")
     assert [(one.type, one.target, one.mode) for one in spec.mounts] == [("tmpfs", "/run", 0o1777)]
     assert service.engine_only["Restart"] == "none"
+
+
+@pytest.mark.parametrize(
+    ("more", "change", "keys", "is_warned"),
+    [
+        ("", "created", [], True),
+        ("", "configured", ["image"], True),
+        ("", "unchanged", [], False),
+        ("      mode: replicated-job", "created", [], False),
+        ("      replicas: 0", "created", [], False),
+        ("  app: {image: a, depends_on: {web: {condition: service_completed_successfully}}}", "created", [], False),
+    ],
+)
+def test_plan_warns_that_nothing_waits_for_an_exit(more: str, change: str, keys: list[str], is_warned: bool) -> None:
+    stack = read(web("deploy:", "  restart_policy: {condition: none}") + more)
+    warning = (
+        "1.yml:5: services.web.deploy.restart_policy.condition: "
+        "--wait does not wait for this service to exit; for that, use mode: replicated-job"
+    )
+    found = stack.warnings_for([ServiceChange("st_web", change, keys)], plain_engine=False)
+    assert list(map(str, found)) == [warning] * is_warned

@@ -75,6 +75,9 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
     if (policy := service.section("deploy").get("restart_policy")) is not None:
         if "restart" in service:
             report.warn(service.at("restart"), "ignored: deploy.restart_policy overrides it")
+        if policy.get("condition", "").lower() == "none" and not must_complete and _is_started_as_server(service):
+            message = "--wait does not wait for this service to exit; for that, use mode: replicated-job"
+            report.warn_occasionally(policy.at("condition"), message, service.place.path)
         return omit_none(
             Condition=policy.get("condition") or None,
             Delay=policy.get("delay"),
@@ -92,6 +95,12 @@ def restart_policy(service: Section, report: Report, *, must_complete: bool) -> 
         return {"Condition": "any"}
     is_job = service.section("deploy").get("mode", "").endswith("-job")
     return {"Condition": "none"} if must_complete or (report.as_compose and not is_job) else None
+
+
+def _is_started_as_server(service: Section) -> bool:
+    """Whether a deploy starts the service, and counts it as ready while it runs."""
+    settings = service.section("deploy")
+    return not settings.get("mode", "").endswith("-job") and settings.get("replicas", service.get("scale")) != 0
 
 
 def resources(service: Section, gpus: Section | None, report: Report) -> JsonObject:

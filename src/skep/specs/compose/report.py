@@ -99,15 +99,16 @@ class Report:
         """Warn that Docker reads the same text differently."""
         if not self.as_compose:
             message = f"{skep_does}; docker stack deploy {docker_does}, so switching between them can restart tasks"
-            self._warn_occasionally(place, message, "")
+            self.warn_occasionally(place, message, "")
 
     def unlike_compose(self, place: Place, skep_does: str, subject: str = "") -> None:
         """Warn that Compose reads the same text differently. `subject` is the affected path, if not that of `place`."""
         if not self.as_compose:
             message = f"{skep_does}; use --compose to read the file as Compose does"
-            self._warn_occasionally(place, message, subject or place.path)
+            self.warn_occasionally(place, message, subject or place.path)
 
-    def _warn_occasionally(self, place: Place, message: str, subject: str) -> None:
+    def warn_occasionally(self, place: Place, message: str, subject: str) -> None:
+        """Record a warning that a deploy repeats only if it changes `subject`."""
         self.warn(place, message)
         self.occasional[place.fault(message)] = subject
 
