@@ -10,7 +10,7 @@ from skep.docker.connection import VersionAnswer, chosen_version
 from skep.docker.decode import engine_error, redact, start_kind
 from skep.docker.engine import split_reference
 from skep.model.engine import EngineEvent, Image, Node, Task
-from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
+from skep.model.errors import ConflictError, NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError
 
 REFUSALS: list[tuple[int, str, type[SkepError]]] = [
     (404, "No such container: x", NotFoundError),
@@ -98,6 +98,12 @@ def test_the_lower_of_both_versions_is_spoken(server: str, least: str, chosen: s
 def test_a_classic_swarm_manager_is_spoken_to_as_it_speaks() -> None:
     """5.4."""
     assert chosen_version(VersionAnswer("1.22", "swarm/1.2.9"), "x") == "1.22"
+
+
+def test_podman_is_refused_by_name() -> None:
+    podman = b'{"Components":[{"Name":"Podman Engine"},{"Name":"Conmon"}],"Version":"4.3.1","ApiVersion":"1.41"}'
+    with pytest.raises(RefusedError, match=r"is Podman 4\.3\.1.*use Docker Engine"):
+        chosen_version(msgspec.json.decode(podman, type=VersionAnswer), "x")
 
 
 @pytest.mark.parametrize(

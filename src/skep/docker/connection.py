@@ -21,7 +21,7 @@ from skep.docker.registry_auth import Credentials, credentials
 from skep.docker.routes import TLS_PORT, Access, Route, check_endpoint, open_route
 from skep.http_client import KIB, MIB, TooLongError, read_start, read_within
 from skep.model.dataclass import dataclass
-from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError, shortened
+from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError, shortened
 from skep.model.json import JsonObject
 
 # --- API version
@@ -32,12 +32,17 @@ API_TESTED = (1, 48)
 """Docker Engine 28.0, the first to mount images. Newer engines are called with this version."""
 
 
+class _Component(Struct, rename="pascal"):
+    name: str = ""
+
+
 class VersionAnswer(Struct, rename="pascal"):
     """GET /version. `min_api_version` is the oldest supported version (1.40 or 1.44 in newer engines)."""
 
     api_version: str = ""
     version: str = ""
     min_api_version: str = msgspec.field(name="MinAPIVersion", default="")
+    components: list[_Component] | None = None
 
     @property
     def classic(self) -> bool:
@@ -54,8 +59,14 @@ def api_version(text: str) -> tuple[int, int]:
 def chosen_version(answer: VersionAnswer, endpoint: str) -> str:
     """The lower of the engine's API version and the newest tested one. Raises RejectedError if none is shared.
 
-    A classic Swarm manager always reports an old version, so the minimum does not apply to it.
+    A classic Swarm manager always reports an old version, so the minimum does not apply to it. Podman gets
+    a RefusedError, with which a server on its host still starts and manages other clusters.
     """
+    if any(one.name == "Podman Engine" for one in answer.components or ()):
+        raise RefusedError(
+            f"the engine at {endpoint} is Podman {answer.version}, on which skep would take unhealthy containers for "
+            "ready: use Docker Engine 20.10 or newer"
+        )
     theirs = api_version(answer.api_version)
     if theirs < API_MIN and not answer.classic:
         raise RejectedError(
