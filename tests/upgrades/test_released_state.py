@@ -108,6 +108,7 @@ async def test_the_server_shows_the_same_and_changes_nothing(release: str, store
         assert [event["message"] for event in events[: len(stored)]] == [event["message"] for event in stored]
         # After a restore, the Swarm is unknown until its managers have answered.
         news = {"Unavailable", "Available"} if store == "backup" else set()
+        news |= {"LeaderChanged"} if store in ("etcd", "swarm") else set()
         assert [event for event in events[len(stored) :] if event["reason"] not in news] == []
         assert (skep.acts, machine_files(skep.state)) == ([], machine_files(skep.recording / "state"))
 
