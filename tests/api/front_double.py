@@ -37,7 +37,7 @@ from skep.model.views import (
     StackPlanView,
     UnmanagedStackView,
 )
-from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
+from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
 from skep.ports import Attach
 from skep.specs.parse import SourceFile
 from tests.fakes.logs import LogCluster
@@ -111,6 +111,12 @@ class VolumesDouble:
 
     async def list(self, cluster: str = "") -> VolumeListView:
         return self.listed
+
+    async def of(self, key: Key, cluster: str) -> tuple[VolumeView, ...]:
+        return self.listed.volumes
+
+    async def notes_on_free(self, key: Key) -> tuple[str, ...]:
+        return self.change.notes
 
     async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
         self.requests.append((request, node))

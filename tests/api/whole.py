@@ -6,7 +6,7 @@ from random import Random
 from types import SimpleNamespace
 from typing import Any
 
-from skep.api.control_plane_api import ImageName, Info
+from skep.api.control_plane_api import ImageName, Info, VolumesApi
 from skep.controller.control_plane import ControlPlane
 from skep.model.engine import StaticCluster
 from skep.model.leadership import LeaderView
@@ -73,7 +73,7 @@ class LateFront(WholeFront):
 
     @property
     def volumes(self) -> Any:
-        return SimpleNamespace(**{name: self._late(f"volumes.{name}") for name in ("list", "pin", "remove")})
+        return SimpleNamespace(**{name: self._late(f"volumes.{name}") for name in vars(VolumesApi) if name[0] != "_"})
 
     def _late(self, name: str) -> Any:
         async def call(*arguments: Any, **named: Any) -> Any:

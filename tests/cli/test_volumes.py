@@ -8,7 +8,7 @@ import pytest
 from skep.cli.click_parser import offered
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeView
 from skep.model.volumes import VolumeState
-from tests.api.front_double import FrontDouble
+from tests.api.front_double import WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import Shell
 
@@ -37,6 +37,12 @@ def test_ls_tells_the_volumes_of_several_swarms_apart(shell: Shell, front: Front
 def test_volume_names_are_completed(server: Running, front: FrontDouble) -> None:
     front.volumes.listed = VolumeListView((DATA,))
     assert offered("volume", "sh", {"socket": str(server.path)}) == ["shop_data"]
+
+
+def test_describe_shows_the_volumes_and_free_says_what_becomes_of_them(shell: Shell, front: FrontDouble) -> None:
+    front.volumes.listed, front.volumes.change = VolumeListView((DATA,)), PLAN
+    assert "shop_data worker-1 pinned" in " ".join(shell.skep("workload", "describe", WORKLOAD.name).out.split())
+    assert "Note: a note" in shell.skep("workload", "free", WORKLOAD.name).out
 
 
 def test_pin_names_the_loss_first(shell: Shell, front: FrontDouble) -> None:

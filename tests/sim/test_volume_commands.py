@@ -137,6 +137,23 @@ def test_a_pin_does_not_interrupt_a_rollout(state):
 
 
 @with_database
+async def test_after_a_failed_release_a_working_one_allows_the_pin(shop):
+    shop.db["deploy"]["update_config"] = {"failure_action": "rollback"}
+    await shop.deploy_with_docker()
+    await shop.sim.clock.sleep(20)
+    shop.sim.world.mark_bad("web:2")
+    shop.db["image"] = "web:2"
+    await shop.deploy_with_docker()
+    await shop.sim.clock.sleep(200)
+    with pytest.raises(RefusedError, match="failed rollout"):
+        await shop.core.volumes.pin(ASKED)
+    shop.db["image"] = "web:1"
+    await shop.deploy_with_docker()
+    await pin(shop)
+    assert (shop.labelled(), shop.pins()) == (shop.runs_on(), (VOLUME,))
+
+
+@with_database
 async def test_between_two_copies_the_user_chooses(shop):
     for node in shop.workers:
         node.host.volumes[VOLUME] = Volume(VOLUME, {}, 0.0)
@@ -255,6 +272,8 @@ def test_either_copy_of_a_service_that_has_strayed_can_be_chosen(returns):
         await shop.sim.clock.sleep(40)
         shop.set_node(old, availability="active")
         assert "DataLeftBehind" in await shop.problems()
+        [member] = (await shop.core.view(shop.spec().key)).members
+        assert (member.life, "without the data" in member.detail) == ("degraded", True)
         chosen = old if returns else shop.node()
         for node in ("", chosen.host.name):
             with pytest.raises(RefusedError, match="--force"):
@@ -342,3 +361,22 @@ async def test_shared_volumes_release_the_pins_without_a_restart(shop):
     assert (shop.pins(), shop.labelled(), shop.tasks(), await listed(shop)) == ((), [], tasks, {})
     with pytest.raises(RefusedError, match="shared_volumes"):
         await shop.core.volumes.pin(ASKED, shop.node().host.name)
+
+
+# --- Descriptions
+
+
+@with_database
+async def test_an_object_is_described_with_its_own_volumes(shop):
+    shop.file["volumes"] |= {"files": {}, "cache": {"x-skep": {"disposable": True}}}
+    shop.file["services"]["db2"] = {"image": "web:1", "volumes": ["files:/files", "cache:/cache"]}
+    await shop.deploy()
+    both, home = (await shop.core.volumes.list()).volumes, shop.node().host.name
+    assert await shop.core.volumes.of(shop.spec().key, "managers") == both
+    assert await shop.core.volumes.of(Key.parse("workload/shop_db"), "managers") == both[:1]
+    [note] = await shop.core.volumes.notes_on_free(shop.spec().key)
+    assert f"the pins stay: {VOLUME} to node {home}, shop_files" in note
+    [manager] = [node for node in shop.swarm.nodes.values() if node.role == "manager"]
+    shop.sim.world.cut(machine(shop, manager), 300)
+    [last] = await shop.core.volumes.of(Key.parse("workload/shop_db"), "managers")
+    assert (last.node, last.state) == (home, "unknown")

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine, Sequence
+from dataclasses import replace
 from typing import Any, Literal, Protocol, TypeVar
 
 from fastapi import Request
@@ -29,7 +30,7 @@ from skep.model.views import (
     RevisionView,
     UnmanagedStackView,
 )
-from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest
+from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView
 from skep.ports import Attach
 from skep.specs.parse import SourceFile, parse, require_one
 
@@ -65,6 +66,12 @@ class VolumesApi(Protocol):
 
     async def list(self, cluster: str = "") -> VolumeListView:
         """The volumes of one Swarm, or of all."""
+
+    async def of(self, key: Key, cluster: str) -> tuple[VolumeView, ...]:
+        """The volumes of a workload or stack."""
+
+    async def notes_on_free(self, key: Key) -> tuple[str, ...]:
+        """What becomes of an object's pins when it is freed."""
 
     async def pin(self, request: VolumeRequest, node: str = "") -> VolumeChangeView:
         """Pin a volume to `node`, or else where it is."""
@@ -251,7 +258,9 @@ class Removal:
     async def of_key(self, front: ControlPlaneApi, key: Key) -> tuple[ChangeView, ...]:
         """Delete or free one object. Returns a change for each affected object."""
         if self.orphan:
-            return (await front.free(key, self.who, self.why, self.if_generation),)
+            notes = await front.volumes.notes_on_free(key)
+            change = await front.free(key, self.who, self.why, self.if_generation)
+            return (replace(change, notes=(*change.notes, *notes)),)
         return await front.remove(
             key, self.who, self.cascade, why=self.why, if_generation=self.if_generation, dissolve=self.dissolve
         )

@@ -1,5 +1,7 @@
 """The routes that groups, workloads and stacks have in common."""
 
+from dataclasses import fields
+
 from fastapi import APIRouter, Request, Response
 
 from skep.api.bodies import IfGenerationQuery, RollbackBody, ScaleBody, StrictRoute, Why
@@ -13,6 +15,7 @@ from skep.model.views import (
     KeyView,
     RevisionView,
 )
+from skep.model.volume_views import DescriptionView
 
 
 def reading_router(front: ControlPlaneApi, kind: Kind, listing: Listing) -> APIRouter:
@@ -24,9 +27,11 @@ def reading_router(front: ControlPlaneApi, kind: Kind, listing: Listing) -> APIR
     async def views(fresh: bool = False) -> Response:
         return json_line(*await listing.parts(kind, await front.listed(kind, fresh)))
 
-    @router.get("/{name}", response_model=answer(KeyView), operation_id=f"describe_{kind}", responses=named)
-    async def view(name: str) -> KeyView:
-        return await front.view(Key(kind, name))
+    @router.get("/{name}", response_model=answer(DescriptionView), operation_id=f"describe_{kind}", responses=named)
+    async def view(name: str) -> DescriptionView:
+        found = await front.view(Key(kind, name))
+        values = {field.name: getattr(found, field.name) for field in fields(found)}
+        return DescriptionView(**values, volumes=await front.volumes.of(Key(kind, name), found.cluster))
 
     @router.get(
         "/{name}/history", response_model=answers(RevisionView), operation_id=f"{kind}_history", responses=named
@@ -83,7 +88,7 @@ def changing_router(front: ControlPlaneApi, kind: Kind) -> APIRouter:
 
     @router.post("/{name}/free", response_model=change, operation_id=f"free_{kind}")
     async def free(name: str, request: Request, why: Why = "") -> ChangeView:
-        return await front.free(Key(kind, name), who(request), why)
+        return (await Removal(who(request), cascade=False, orphan=True, why=why).of_key(front, Key(kind, name)))[0]
 
     @router.post("/{name}/retry", response_model=change, operation_id=f"retry_{kind}")
     async def retry(name: str, request: Request, why: Why = "", if_generation: IfGenerationQuery = None) -> ChangeView:

@@ -65,9 +65,18 @@ def failure_output(client: Client, view: View) -> list[str]:
 def description(view: View, whole: Callable[[Table], list[str]]) -> list[str]:
     """The output of `describe`. `whole` formats a table without truncation."""
     lines = tables.facts(view)
-    for table in (tables.conditions(view), tables.replicas(view)):
+    for table in (tables.conditions(view), *volume_tables(view), tables.replicas(view)):
         lines += ["", *whole(table)] if table.rows else []
     return lines
+
+
+def volume_tables(view: View) -> list[Table]:
+    """The table of an object's volumes, if it has any. An older server reports none."""
+    if not view.get("volumes"):
+        return []
+    from skep.cli.volumes import table  # noqa: PLC0415 - most objects have no volume
+
+    return [table(view["volumes"])]
 
 
 def inspect(client: Client, kind: str, name: str, form: str) -> None:

@@ -8,7 +8,7 @@ from skep.blocking_http import quoted
 from skep.cli import stack_tables, tables
 from skep.cli.apply import FILES_TIMEOUT_S, report_changes, report_plans, with_query, with_reason
 from skep.cli.output import Failure, Refusal, emit, flush, plain, say, show, show_whole
-from skep.cli.resources import path_of
+from skep.cli.resources import path_of, volume_tables
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -81,7 +81,8 @@ def describe(client: Client, name: str, form: str) -> None:
 
 def _description(client: Client, view: View) -> list[str]:
     lines = tables.facts(view)
-    for table in (tables.conditions(view), stack_tables.services(client.get(_path(view["name"], "services", ())))):
+    found = stack_tables.services(client.get(_path(view["name"], "services", ())))
+    for table in (tables.conditions(view), found, *volume_tables(view)):
         lines += ["", *show_whole(table)] if table.rows else []
     if troubled := tables.troubled_services(view):
         from skep.cli.workload_logs import last_outputs  # noqa: PLC0415 - only a failure needs it

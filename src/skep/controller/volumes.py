@@ -1,7 +1,7 @@
 """Serves the requests about volumes: list, pin and remove. `planner/volume_changes.py` decides."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.clusters import ClusterRegistry
@@ -20,18 +20,21 @@ from skep.model.errors import (
     did_you_mean,
 )
 from skep.model.service_update import STORED_LOGIN, guarded
-from skep.model.spec import Mount
+from skep.model.spec import Key, Kind, Mount, WorkloadSpec
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeRequest, VolumeView, view_of
-from skep.model.volumes import VolumeSite, VolumeState, is_local, kept_volumes, with_pins
+from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, kept_volumes, with_pins
 from skep.planner import volume_changes as changes
 from skep.planner.volume_changes import Survey
 from skep.planner.volume_pins import Sightings
-from skep.planner.volume_sites import name_of, pin_to
+from skep.planner.volume_sites import SwarmData, name_of, pin_to, sites
 from skep.ports import Clock, Engine
 from skep.service_updates import send_update
 
 STOP_S = 45.0
 """Time for the containers of a volume to stop before it is deleted. Docker's default grace period is 10 s."""
+
+DESCRIBE_S = 2.0
+"""A description waits this long for the state of its volumes, and then calls it unknown."""
 
 TASK_LABEL = "com.docker.swarm.task.id"
 
@@ -69,12 +72,57 @@ class Volumes:
         except (SkepError, TimeoutError) as error:
             if self._nodes.why_no_swarm(cluster):
                 return VolumeListView()
-            pins = (await self._pins.stored(cluster)).values()
             return VolumeListView(
-                tuple(VolumeView(one.volume, cluster, VolumeState.UNKNOWN, one.node_name, one.node_id) for one in pins),
+                await self._last_seen(cluster),
                 (f"cannot list the volumes of cluster {cluster}: {str(error) or f'no response within {LIST_S:g} s'}",),
             )
         return VolumeListView(tuple(view_of(site, cluster) for site in survey.sites.values()))
+
+    async def _last_seen(self, cluster: str) -> tuple[VolumeView, ...]:
+        pins = (await self._pins.stored(cluster)).values()
+        return tuple(VolumeView(one.volume, cluster, VolumeState.UNKNOWN, one.node_name, one.node_id) for one in pins)
+
+    async def of(self, key: Key, cluster: str) -> tuple[VolumeView, ...]:
+        """The volumes of a workload or stack. This reads only its own services, and nothing if they have no volume."""
+        specs = await self._users(key, cluster)
+        names = {volume for one in specs for volume in kept_volumes(one)}
+        if not names:
+            return ()
+        try:
+            async with asyncio.timeout(DESCRIBE_S):
+                data = await self._read_own(cluster, {one.name for one in specs})
+        except (SkepError, TimeoutError):
+            return tuple(one for one in await self._last_seen(cluster) if one.name in names)
+        found = changes.survey_of(data, specs, sites(data)).sites
+        return tuple(view_of(site, cluster) for site in found.values() if site.volume in names)
+
+    async def _users(self, key: Key, cluster: str) -> Sequence[WorkloadSpec]:
+        """The object's workloads that may have pins in this cluster."""
+        if key.kind is Kind.GROUP or not cluster or cluster in self._pins.shared or self._nodes.why_no_swarm(cluster):
+            return ()
+        specs = await self._pins.declared(cluster)
+        return [one for one in specs if one.key == key or (one.stack and Key(Kind.STACK, one.stack.stack) == key)]
+
+    async def _read_own(self, cluster: str, names: Collection[str]) -> SwarmData:
+        manager = await self._clusters.manager(cluster)
+        services = [one for one in await manager.services({"name": sorted(names)}) if one.name in names]
+        tasks = await manager.tasks({"service": [one.id for one in services]}) if services else ()
+        return SwarmData(await manager.nodes(), services, tasks, await self._pins.stored(cluster))
+
+    async def notes_on_free(self, key: Key) -> tuple[str, ...]:
+        """What becomes of an object's pins when it is freed. This calls no engine."""
+        pinned = []
+        for cluster in await self._nodes.names(""):
+            names = {volume for one in await self._users(key, cluster) for volume in kept_volumes(one)}
+            pins = (await self._pins.stored(cluster)).values() if names else ()
+            pinned += [f"{one.volume} to node {one.node_name}" for one in pins if one.labelled and one.volume in names]
+        if not pinned:
+            return ()
+        note = (
+            f"the pins stay: {', '.join(pinned)}. `docker stack deploy` drops a service's constraint "
+            f"({constraint_of('VOLUME')}) unless its file has it, and Swarm may then start it without its data"
+        )
+        return (note,)
 
     async def _survey(self, cluster: str, manager: Engine) -> Survey:
         data = await self._pins.read(cluster, manager)

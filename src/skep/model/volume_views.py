@@ -1,6 +1,7 @@
 """What the API says about volumes."""
 
 from skep.model.dataclass import dataclass
+from skep.model.views import KeyView
 from skep.model.volumes import VolumeSite, VolumeState
 
 
@@ -22,6 +23,13 @@ class VolumeListView:
 
     volumes: tuple[VolumeView, ...] = ()
     errors: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class DescriptionView(KeyView):
+    """A KeyView with the `volumes` of the object's services on a Swarm, as in the list of volumes."""
+
+    volumes: tuple[VolumeView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

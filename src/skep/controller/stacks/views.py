@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from skep.model.views import KeyView, MemberView
 from skep.planner.stack_deploy import (
+    UP,
     ServiceFacts,
     ServiceState,
     ServiceStatus,
@@ -45,6 +46,9 @@ def with_services(view: KeyView, facts: StackFacts, plan: StackPlan, counts: dic
 
 def _row(stack: str, service: ServiceFacts, status: ServiceStatus, count: int) -> MemberView:
     view = service.view
+    stray = next((one.message for one in (view.conditions if view else ()) if one.reason == "DataLeftBehind"), "")
+    if stray and status.state in UP:  # only in the view: no deploy can mend this, so none waits for it
+        status = ServiceStatus(ServiceState.DEGRADED, stray)
     return MemberView(
         id=f"{stack}_{service.name}",
         slot=service.name,

@@ -82,6 +82,35 @@ export interface DeleteBody {
   ifGeneration?: number | null;
 }
 
+export interface DescriptionView {
+  key: string;
+  kind: string;
+  name: string;
+  cluster: string;
+  role: string;
+  image: string;
+  desired: number;
+  current: number;
+  ready: number;
+  outdated: number;
+  generation: number;
+  observedGeneration: number;
+  converged: boolean;
+  removed: boolean;
+  conditions: Array<Condition>;
+  members: Array<MemberView>;
+  doing: Array<string>;
+  waiting: Array<string>;
+  observedAgeSeconds: number;
+  endpoints: Array<string>;
+  completed: number;
+  paused: string;
+  unprovenSeconds: number;
+  givenUp: boolean;
+  stack: string;
+  volumes: Array<VolumeView>;
+}
+
 export interface DrainBody {
   cluster?: string;
   why?: string;

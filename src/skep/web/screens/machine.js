@@ -11,7 +11,7 @@ import { resourceSection } from "./details/resources.js";
 import { DetailScreen } from "./details/screen.js";
 import { statusPanel } from "./details/status.js";
 
-/** @import { Event, KeyView, MemberView, NodeSummary } from "../core/schema.js" */
+/** @import { Event, DescriptionView, MemberView, NodeSummary } from "../core/schema.js" */
 /** @import { Resource } from "./details/description.js" */
 
 /**
@@ -22,7 +22,7 @@ export function render(id, signal) {
   const screen = new DetailScreen("machine", id, signal);
   const table = replicaTable(screen);
   let lastSeen = store.nodes.get(id);
-  /** @type {Resource<KeyView> | undefined} */
+  /** @type {Resource<DescriptionView> | undefined} */
   let group;
   return screen.start({
     hasEvent: (event) => lastSeen !== undefined && mentions(event, lastSeen),

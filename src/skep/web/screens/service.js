@@ -11,6 +11,7 @@ import { replicaTable } from "./details/replicas.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
 import { objectPanel, readiness } from "./details/status.js";
+import { volumeList } from "./details/volumes.js";
 
 /** @import { ReplicaSummary, ServiceSummary } from "../core/schema.js" */
 
@@ -22,7 +23,11 @@ export function render(name, signal) {
   const screen = new DetailScreen("service", name, signal);
   const description = new Description("workload", name, screen.redraw, signal);
   const table = replicaTable(screen);
-  const pagers = { ports: new Pager(screen.redraw), releases: new Pager(screen.redraw) };
+  const pagers = {
+    volumes: new Pager(screen.redraw),
+    ports: new Pager(screen.redraw),
+    releases: new Pager(screen.redraw),
+  };
   return screen.start({
     hasEvent: (event) => event.key === `workload/${name}`,
     isAffected: (change) => change.services.has(name),
@@ -40,7 +45,11 @@ export function render(name, signal) {
         facts: [h("code", null, service.image), mode, cluster && `cluster ${cluster}`],
         status: objectPanel(description, { ...summary, cluster, events }),
         main: table.draw(replicas, replicas.length > 0 && !store.isStale(service) && describeReplicas(replicas)),
-        side: [portList(ports, pagers.ports), revisionList(description, pagers.releases, progress(service, replicas))],
+        side: [
+          volumeList(description.status.value?.volumes, pagers.volumes),
+          portList(ports, pagers.ports),
+          revisionList(description, pagers.releases, progress(service, replicas)),
+        ],
       };
     },
   });

@@ -11,6 +11,7 @@ import { Pager, portList, Table } from "./details/lists.js";
 import { revisionList } from "./details/revisions.js";
 import { DetailScreen } from "./details/screen.js";
 import { objectPanel, problemNotes, readiness } from "./details/status.js";
+import { volumeList } from "./details/volumes.js";
 
 /** @import { KeyView, MemberView, ServiceSummary, StackServiceView } from "../core/schema.js" */
 /** @import { TableOptions } from "./details/lists.js" */
@@ -47,7 +48,11 @@ export function render(name, signal) {
   const published = new Resource(`${description.status.path}/services`, screen.redraw, signal);
   description.perRollout.push(published);
   const table = new Table(SERVICES, screen.redraw);
-  const pagers = { ports: new Pager(screen.redraw), deploys: new Pager(screen.redraw) };
+  const pagers = {
+    volumes: new Pager(screen.redraw),
+    ports: new Pager(screen.redraw),
+    deploys: new Pager(screen.redraw),
+  };
   /** @param {string} id A service, which may have been removed. */
   const owns = (id) => id.startsWith(`${name}_`) && (store.services.get(id)?.stack ?? name) === name;
   return screen.start({
@@ -68,7 +73,11 @@ export function render(name, signal) {
         facts: [`stack of ${counted(rows.length, "service")}`, cluster && `cluster ${cluster}`],
         status: objectPanel(description, { ...readiness(count, "service"), cluster, events }),
         main: table.draw(rows),
-        side: [portList(ports(published.value ?? []), pagers.ports), revisionList(description, pagers.deploys)],
+        side: [
+          volumeList(view?.volumes, pagers.volumes),
+          portList(ports(published.value ?? []), pagers.ports),
+          revisionList(description, pagers.deploys),
+        ],
       };
     },
   });

@@ -3,7 +3,7 @@
 import { ApiError, get, sleep, whileVisible } from "../../core/api.js";
 import { store } from "../../core/store.js";
 
-/** @import { KeyView, RevisionView } from "../../core/schema.js" */
+/** @import { DescriptionView, KeyView, RevisionView } from "../../core/schema.js" */
 
 /** Changes within this time after a request share the next request. */
 const PAUSE_MS = 150;
@@ -92,7 +92,7 @@ export class Resource {
  * @param {string} name
  * @param {() => void} onLoad
  * @param {AbortSignal} signal
- * @returns {Resource<KeyView>}
+ * @returns {Resource<DescriptionView>}
  */
 export function statusResource(kind, name, onLoad, signal) {
   return new Resource(`/v1/${kind}s/${encodeURIComponent(name)}`, onLoad, signal, (view) => !view.converged);
