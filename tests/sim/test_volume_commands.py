@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.engine import Volume
-from skep.model.errors import InvalidError, NotFoundError, RefusedError, UnavailableError
+from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.model.spec import Key
 from skep.model.volume_views import VolumeChangeView, VolumeRequest
 from tests.fakes.swarm import SimNode
@@ -187,7 +187,7 @@ async def test_bad_names_and_disposable_volumes_are_refused(shop):
     node = shop.node().host.name
     with pytest.raises(NotFoundError, match=f"did you mean {VOLUME}"):
         await shop.core.volumes.pin(replace(ASKED, volume="shop_dta"))
-    with pytest.raises(InvalidError):
+    with pytest.raises(NotFoundError, match="not the name"):
         await shop.core.volumes.pin(replace(ASKED, volume="a==b"), node)
     with pytest.raises(NotFoundError, match="no node nowhere"):
         await shop.core.volumes.pin(ASKED, "nowhere")

@@ -11,8 +11,6 @@ from skep.controller.volume_pins import LOOK_S, TRIES, Pins
 from skep.model.engine import Container, Node, Service
 from skep.model.errors import (
     ConflictError,
-    Fault,
-    InvalidError,
     NotFoundError,
     RefusedError,
     SkepError,
@@ -170,7 +168,7 @@ class Volumes:
     async def _place(self, request: VolumeRequest, node: str) -> tuple[str, str]:
         """The cluster and the ID of the node. The volume need not exist yet."""
         if not is_local(Mount(type="volume", target="", source=request.volume)):
-            raise InvalidError([Fault(f"{request.volume!r} is not the name of a local volume")])
+            raise NotFoundError(f"{request.volume!r} is not the name of a local volume")
         found = await self._nodes.find_alive(node, request.cluster)
         others = {one.cluster for one in (await self.list(request.cluster)).volumes if one.name == request.volume}
         if others and found.cluster not in others:
