@@ -39,6 +39,9 @@ from tests.sim.world import World
 MARK = "Zq7X"
 """Begins and ends every hidden value."""
 
+ROUTES = [route for route in VIEWER_ROUTES if route != "GET /v1/openapi.json"]
+"""That document knows no spec, and takes a second to build."""
+
 
 def marker(name: str, revision: int) -> str:
     return f'{MARK}"{name}\\ <é>{revision}{MARK}'
@@ -236,7 +239,7 @@ class Witness:
         await self._sim.clock.sleep(after_s)
         names = {f"{kind}s": [one.key.name for one in await self._core.documents(kind)] for kind in Kind}
         names["clusters"] = [one.name for one in await self._core.clusters()]
-        for route in VIEWER_ROUTES:
+        for route in ROUTES:
             path = route.removeprefix("GET ")
             for name in names[path.split("/")[2]] if "{" in path else [""]:
                 status, text = await as_viewer(self._app, re.sub("{.*?}", name, path))
@@ -309,8 +312,9 @@ def test_markers_appear_nowhere(
         witness = run(main, loop=InlineThreads)
     texts = [*witness.texts, *(("log", str(line)) for line in lines)]
     content = base64.b64encode(marker("content", 1).encode()).decode()[:16]
-    leaks = {source: found[0] for source, text in texts if (found := re.search(f".{{0,90}}({MARK}|{content})", text))}
+    found = ((source, text, text.find(mark)) for source, text in texts for mark in (MARK, content))
+    leaks = {source: text[max(0, at - 90) : at + 30] for source, text, at in found if at >= 0}
     assert leaks == {}
     assert echo.count
     assert any("invalid request" in text and "[hidden]" in text for _, text in texts)
-    assert {route for route in VIEWER_ROUTES if f"/{key.kind}s" in route or "{" not in route} <= witness.answered
+    assert {route for route in ROUTES if f"/{key.kind}s" in route or "{" not in route} <= witness.answered
