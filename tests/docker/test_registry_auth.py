@@ -174,3 +174,18 @@ async def test_a_helper_is_asked_again_after_a_minute(tmp_path: Path, programs: 
         token.write_text(json.dumps({"Username": "ann", "Secret": str(number)}))
         marks.append(await logins.mark(IMAGE))
     assert marks[0] == marks[1] != marks[2]
+
+
+async def test_logins_of_the_variable_come_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", json.dumps({"auths": {REGISTRY: auth("ci", "token")}}))
+    assert await Logins(tmp_path, SystemClock()).mark(IMAGE)
+    configure(tmp_path, auths={REGISTRY: auth("ann", "x"), DOCKER_HUB: auth("ann", "y")})
+    assert shown((await credentials(tmp_path, IMAGE)).header)["username"] == "ci"
+    assert shown((await credentials(tmp_path, "web")).header)["username"] == "ann"
+
+
+async def test_an_unreadable_variable_is_named_and_not_quoted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("DOCKER_AUTH_CONFIG", "{s3cr3t")
+    found = await credentials(configure(tmp_path, auths={REGISTRY: auth("ann", "x")}), IMAGE)
+    assert shown(found.header)["username"] == "ann"
+    assert found.complaint == "docker's settings in DOCKER_AUTH_CONFIG could not be read (JSONDecodeError)"

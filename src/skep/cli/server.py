@@ -266,6 +266,7 @@ def systemd_unit(**flags: Flag) -> None:
     own = {row.env: row.flag for row in SETTINGS if row.name not in values}
     instead = own | ({} if settings.engine else dict.fromkeys(ENGINE_VARIABLES, "--engine"))
     instead |= {name: f"the line Environment={name}=…" for name in FLAGLESS_VARIABLES}
+    instead["DOCKER_AUTH_CONFIG"] = "it to an EnvironmentFile that other users cannot read"
     for name, remedy in instead.items():
         if os.environ.get(name):
             sys.stderr.write(f"skep: {name} is set here but is not copied to the unit; add {remedy}\n")

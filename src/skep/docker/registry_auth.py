@@ -5,9 +5,10 @@ import base64
 import contextlib
 import hashlib
 import json
+import os
 from asyncio.subprocess import DEVNULL, PIPE
-from collections.abc import Mapping
-from dataclasses import field
+from collections.abc import Callable, Mapping
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,8 @@ HELPER_TIMEOUT_S = 10.0
 """Enough for a keychain or cloud request. Stops a helper that waits for user input."""
 HELPER_TRUST_S = 60.0
 """How long a login's hash is cached, because each lookup may start a helper process."""
+VARIABLE = "DOCKER_AUTH_CONFIG"
+"""Holds text like that of config.json, as CI systems provide it. Its logins come first."""
 _NOT_FOUND = "credentials not found"
 """A helper's output if it has no credentials for the registry."""
 _TOKEN_USER = "<token>"
@@ -50,16 +53,22 @@ async def credentials(folder: Path | None, image: str) -> Credentials:
     """The credentials for an image's registry. Never raises, because an anonymous pull may work."""
     if folder is None:
         return ANONYMOUS
-    registry, config = registry_of(image), folder / "config.json"
+    registry, config, text = registry_of(image), folder / "config.json", os.environ.get(VARIABLE, "")
+    first = await _read(VARIABLE, text.encode, registry) if text else ANONYMOUS
+    found = first if first.header else await _read(str(config), config.read_bytes, registry)
+    return replace(found, complaint=found.complaint or first.complaint)
+
+
+async def _read(source: str, content: Callable[[], bytes], registry: str) -> Credentials:
     try:
-        settings = json.loads(config.read_bytes())
+        settings = json.loads(content())
         helper = _helper(settings, registry)
         found = await _run_helper(helper, registry) if helper else _stored(settings, registry)
     except FileNotFoundError:
         return ANONYMOUS
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
         # Report only the error type: its message could quote secrets from the file.
-        return Credentials(complaint=f"docker's settings in {config} could not be read ({type(error).__name__})")
+        return Credentials(complaint=f"docker's settings in {source} could not be read ({type(error).__name__})")
     except _HelperError as error:
         return Credentials(complaint=str(error))
     return Credentials(_header(found)) if found else ANONYMOUS
@@ -77,7 +86,7 @@ class Logins:
     async def mark(self, image: str) -> str:
         """A hash of the credentials for the image's registry; empty without credentials."""
         stamp = _stamp(self._folder)
-        if stamp is None:
+        if stamp is None and not os.environ.get(VARIABLE):
             return ""
         registry = registry_of(image)
         async with self._locks.setdefault(registry, asyncio.Lock()):
@@ -93,7 +102,7 @@ class Logins:
 class _CachedLogin:
     """A cached hash, with its time and the stamp of config.json."""
 
-    stamp: tuple[int, int, int]
+    stamp: tuple[int, int, int] | None
     at_s: float
     mark: str = field(repr=False)
 
