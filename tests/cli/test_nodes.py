@@ -58,8 +58,16 @@ def test_an_unsuccessful_drain_exits_1(
     assert message in result.err
 
 
+def test_drain_takes_wait_like_other_commands(shell: Shell, front: FrontDouble) -> None:
+    front.node_lists = deque([NodeListView((DRAINED,))])
+    assert shell.skep("drain", "worker-1", "--wait").out.startswith("Node worker-1 is drained.")
+    assert "cannot be combined" in shell.skep("drain", "worker-1", "--wait", "-d").err
+
+
 def test_a_dry_run_fails_if_the_drain_needs_force(shell: Shell, front: FrontDouble) -> None:
-    front.drain_effects = (DrainEffectView("db", 1, 1, "stop", "there is no other active node", True, ("data",)),)
+    front.drain_effects = (
+        DrainEffectView("db", 1, 1, "stop", "it would stop, and wait for volume data", True, ("data",)),
+    )
     result = shell.skep("drain", "worker-1", "--dry-run")
     assert (result.code, front.drains) == (1, [("worker-1", "", False, True)])
     check_golden("drain-dry-run", result.out + result.err)

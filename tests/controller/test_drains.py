@@ -1,5 +1,7 @@
 """Whose machine is away, as the records and the last looks tell it: nobody waits for ever."""
 
+from dataclasses import replace
+
 import pytest
 
 from skep.controller.reconciler import is_awaited
@@ -39,3 +41,9 @@ def creation(began_s: float) -> Ledger:
 )
 def test_n15_a_missing_machine_is_awaited_while_it_may_come(members: str, ledger: Ledger, awaited: bool) -> None:
     assert is_awaited(cattle(2), observed(members), ledger, 1000.0) is awaited
+
+
+def test_a_failed_machine_that_stays_for_its_data_is_not_awaited() -> None:
+    desired = cattle(2, limits=replace(cattle(2).limits, startup_s=1000.0))
+    assert is_awaited(desired, observed("m1 m2!$"), Ledger(), 1000.0)
+    assert not is_awaited(desired, observed("m1 m2!!$"), Ledger(), 1000.0)

@@ -6,6 +6,7 @@ runs, is healthy and current.
     ~ outdated   - stopped   + pending    x gone, only its membership left     ? its source is silent
     . health not known yet   ! unhealthy for a second    !! unhealthy for long enough to be replaced
     * leader     d drifted   f foreign    u undone by the cluster    ^ current only in what needs a new machine
+    $ holds pinned data
     % has ended   v without a vote   o only just well   @a on the source a   #r made by request r
 
 A ledger is `create [slot] [@source] #r`, `drain id`, `start id`, … for what is under way,
@@ -78,6 +79,7 @@ def member(text: str, age: int = 0) -> Member:
         leader="*" in marks,
         foreign="f" in marks,
         votes="v" not in marks,
+        volumes=("data",) if "$" in marks else (),
     )
 
 

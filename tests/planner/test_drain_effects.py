@@ -8,7 +8,8 @@ from skep.model.engine import Compute, Node, Service, Task
 from skep.model.json import JsonObject
 from skep.model.nodes import DRAIN_LABEL, Availability, availability_of
 from skep.model.service_drain import OWN_LABELS, leaving
-from skep.planner.drain_effects import drain_effects
+from skep.model.volumes import with_pins, with_volumes
+from skep.planner.drain_effects import drain_effects, harm
 
 A = Node("a", 1, "a", "10.0.0.1", "worker", "active", "ready", "", "", False, "", {}, {}, 0, "linux", "x86_64")
 B = replace(A, id="b", hostname="b", architecture="aarch64")
@@ -67,8 +68,50 @@ def test_all_reservations_must_fit(memory: int, effect: str) -> None:
     assert drain_effects(A, [A, replace(B, capacity=Compute(1, memory))], [service(3)], reserving)[0].effect == effect
 
 
-def test_written_volumes_are_left_behind() -> None:
-    assert drain_effects(A, [A, B], [service(2, TaskTemplate=VOLUME)], tasks("ab"))[0].volumes == ("data",)
+def mounting(count: int, **mount: object) -> Service:
+    return service(count, TaskTemplate={"ContainerSpec": {"Mounts": [{"Type": "volume", "Target": "/data", **mount}]}})
+
+
+def driven(name: str, **options: str) -> dict[str, object]:
+    return {"Source": "data", "VolumeOptions": {"DriverConfig": {"Name": name, "Options": options}}}
+
+
+@pytest.mark.parametrize(
+    ("mount", "left"),
+    [
+        ({"Source": "data"}, "data"),
+        ({"Source": "/srv", "Type": "bind"}, "/srv"),
+        ({}, "the anonymous volume at /data"),
+        (driven("local", type="none", o="bind", device="/srv"), "data"),
+        (driven("local", type="nfs", device=":/srv"), ""),
+        (driven("rexray"), ""),
+        ({"Source": "shared"}, ""),
+        ({"Source": "data", "ReadOnly": True}, ""),
+        ({"Type": "tmpfs"}, ""),
+    ],
+)
+def test_data_that_stays_behind_is_named_first(mount: dict[str, object], left: str) -> None:
+    [found] = drain_effects(A, [A, B], [mounting(2, **mount)], tasks("ab"), lambda volume: volume == "shared")
+    assert found.volumes == ((left,) if left else ())
+    assert found.detail.startswith(
+        f"it would start empty elsewhere, and its data stays on the node ({left})" if left else "each"
+    )
+
+
+def test_a_refusal_begins_with_lost_data_and_goes_on_with_waiting_services() -> None:
+    node, pinned = with_volumes(A, ["db"]), mounting(1, Source="db")
+    services = [
+        replace(service(1), id="1", name="a", labels={}),
+        replace(pinned, id="2", name="b", spec=with_pins(pinned.spec, ["db"])),
+        replace(mounting(1, Source="files"), id="3", name="c"),
+    ]
+    running = [replace(tasks("a")[0], service_id=one.id) for one in services]
+    assert harm(drain_effects(node, [node, B], services, running)).split("; ") == [
+        "c: it would start empty elsewhere, and its data stays on the node (files)",
+        "it would be down until a replacement has started",
+        "b: it would stop, and wait for volume db until the node is active again",
+        "a: it would be down until a replacement has started",
+    ]
 
 
 def test_an_empty_node_is_needed_by_replicas_that_leave_another() -> None:

@@ -45,6 +45,11 @@ def _action(desired: Desired, words: list[str]) -> Action:
 HOLD = "no cluster yet"
 
 CASES = [
+    Case("a scale-in spares data", cattle(1), "m1 m2$", "drain m1 Surplus", "drain m2 Surplus", "holds volume data"),
+    Case("a rollout spares data", pets("ab"), "a=m1~ b=m2~$", "drain m1 Outdated", "drain m2 Outdated", "holds volume"),
+    Case("a repair spares data", cattle(1, 0), "m1!!$", "create Missing", "drain m1 Unhealthy", "holds volume data"),
+    Case("only data that exists stays", cattle(0), "m1x$ m2%$", "destroy m1 Dead", "destroy m2 Dead", "holds volume"),
+    Case("only a failed machine with data gets a spare", cattle(2, 0), "m1$ m2", "", "create Missing", "at most 2"),
     Case(
         "what the controller runs on stays",
         pets("abc", own="a"),

@@ -5,6 +5,7 @@ from typing import Any
 
 from skep.model.overview import ProblemView
 from skep.model.volumes import pins_of, volumes_on
+from tests.fakes.engine import FakeEngine
 from tests.fakes.swarm import SimNode
 from tests.sim.controller import managers, workers
 from tests.sim.loop import run
@@ -29,6 +30,10 @@ class Database(Project):
     @property
     def workers(self) -> list[SimNode]:
         return [node for node in self.swarm.nodes.values() if node.role == "worker" and node.state != "down"]
+
+    @property
+    def manager(self) -> FakeEngine:
+        return self.sim.world.engine(self.sim.world.group("managers")[0])
 
     def runs_on(self, service: str = "shop_db") -> list[str]:
         """The host names of the service's running tasks."""

@@ -14,7 +14,7 @@ import skep.planner
 from tests.sim.planner_world import Planner
 
 ORDER = (
-    *("members", "quorum", "constraints", "placement", "restarts", "probation", "draft"),
+    *("members", "quorum", "constraints", "placement", "restarts", "probation", "data_holds", "draft"),
     *("replicas", "rollout", "health", "hosts", "planner"),
 )
 """Load order: each module imports only earlier ones."""
@@ -257,6 +257,23 @@ OF_GROUPS = (
         "return census.desired.in_place and member.rolled_back and",
         "return False and",
     ),
+    # pinned data
+    Mutant("data is no reason to stay", "data_holds", "return bool(member.volumes) and", "return False and"),
+    Mutant("a failed machine goes with its data", "draft", "if self.holds(member):", "if False:"),
+    Mutant("a lost machine is kept for its data", "data_holds", " and member.life is not Life.GONE", ""),
+    Mutant("data blocks the deletion of its group", "data_holds", " and not desired.removed", ""),
+    Mutant("a scale-in holds although another machine could go", "data_holds", "(1 if one.healthy else -1)", "-1"),
+    Mutant("a replacement goes in place of the failed machine", "data_holds", "(1 if one.healthy else -1)", "1"),
+    Mutant("a failed machine with data gets no replacement", "draft", "            self.total -= 1\n", ""),
+    Mutant(
+        "a machine with data that won't start is not replaced",
+        "planner",
+        "    health.replace_beside_unstartable,\n",
+        "",
+    ),
+    Mutant("a held machine gets a successor", "rollout", "(*census.current, *kept)", "census.current"),
+    Mutant("a held machine stops the repair of others", "health", "len(sick) - replaced >", "len(sick) >"),
+    Mutant("nobody is told of a hold for data", "planner", "in sorted(draft.held)]", "in ()]"),
     # managers
     Mutant(
         "two changes to the managers at once", "quorum", 'return "another manager change is under way"  # N2', "pass"

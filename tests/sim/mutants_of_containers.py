@@ -292,8 +292,8 @@ OF_CONTAINERS = (
     _numbered(
         "what is made as before leaves before it serves",
         "rollout",
-        "and m.id not in draft.awaited]",
-        "]",
+        "spared = draft.awaited | ",
+        "spared = ",
     ),
     _numbered(
         "what was made as before is not started",

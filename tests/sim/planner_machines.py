@@ -26,6 +26,7 @@ class Machine:
     leader: bool = False
     foreign: bool = False
     rolled_back: bool = False
+    volumes: tuple[str, ...] = ()
 
     def healthy(self, now_s: float) -> bool:
         return self.life is Life.RUNNING and now_s >= self.well_s and now_s >= self.sick_until_s
@@ -103,4 +104,5 @@ class World:
             rolled_back=machine.rolled_back,
             leader=machine.leader,
             foreign=machine.foreign,
+            volumes=machine.volumes,
         )

@@ -86,13 +86,21 @@ def _change(simulation: Simulation, rng: random.Random, kind: str) -> None:
 
 
 def _suffer(simulation: Simulation, rng: random.Random, kind: str) -> None:
+    data = random.Random(str(rng.getstate()))
     for _ in range(FAULTY_TURNS):
+        if kind != "service" and data.random() < 0.06:
+            _pin(simulation, data)
         if rng.random() < 0.08:
             _change(simulation, rng, kind)
         if rng.random() < 0.25:
             _harm(simulation, rng)
         simulation.turn(rng.choice([0.1, 1.0, 3.0, 15.0]))
         _form(simulation)
+
+
+def _pin(simulation: Simulation, rng: random.Random) -> None:
+    if machines := simulation.world.healthy():
+        rng.choice(machines).volumes = ("data",)
 
 
 def _form(simulation: Simulation) -> None:
@@ -165,7 +173,7 @@ _HARMS = (_sicken, _sicken, _stop, _stop, _vanish, _vanish, _return, _drift, _di
 
 
 def _calm(simulation: Simulation, rng: random.Random) -> None:
-    """No more faults; all but one of the sick get well, and that one only where it can be replaced."""
+    """No more faults or data; all but one of the sick get well, and that one only where it can be replaced."""
     simulation.faults = False
     generation = simulation.desired.generation + 1
     simulation.desired = replace(simulation.desired, hold="", paused="", withheld=False, generation=generation)
@@ -174,7 +182,7 @@ def _calm(simulation: Simulation, rng: random.Random) -> None:
     for machine in sick[1:] if simulation.desired.role is Role.WORKER else sick:
         machine.sick_until_s = simulation.world.now_s + rng.choice([0.0, 20.0])
     for machine in simulation.world.machines.values():
-        machine.rolled_back = False
+        machine.rolled_back, machine.volumes = False, ()
     while simulation.unsettled or simulation.tasks:
         simulation.turn(1.0)  # what was on its way may still fail, and what was planned meanwhile is no waste
         _form(simulation)

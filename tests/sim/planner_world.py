@@ -193,6 +193,7 @@ class Simulation:
             self.creations.append(entry.request)
         if action.kind in REMOVALS:
             self._observe_removal(entry)
+            self._observe_data(entry)
         self._observe_managers(entry)
         self._observe_patience(entry)
         self.entries[entry.request] = entry
@@ -254,7 +255,8 @@ class Simulation:
         there = [m for m in self.world.machines.values() if m.exists and m.id not in leaving and m.id in listed]
         requests = {m.request for m in there}
         coming = [e for e in self.entries.values() if e.kind is ActionKind.CREATE and e.request not in requests]
-        total, most = len(there) + len(coming) + 1, self.desired.size + self.desired.max_surge
+        failed = sum(bool(m.volumes) and not m.healthy and m.slot is None for m in self.seen.observed.members)
+        total, most = len(there) + len(coming) + 1, self.desired.size + self.desired.max_surge + failed
         if total > most:
             raise BrokenPromiseError("observer", f"{total} where at most {most} may be")
         if self.desired.removed:
@@ -268,6 +270,11 @@ class Simulation:
         spare = 1 if self.desired.role is Role.MANAGER else self.desired.max_unavailable
         if len(left) < self.desired.size - spare:
             raise BrokenPromiseError("observer", f"{entry.member} taken, {len(left)} of {self.desired.size} left")
+
+    def _observe_data(self, entry: Entry) -> None:
+        seen = next(m for m in self.seen.observed.members if m.id == entry.member)
+        if seen.volumes and seen.life is not Life.GONE and not self.desired.removed:
+            raise BrokenPromiseError("observer", f"{entry.member} taken with its data")
 
     def _was_no_use(self, member: str) -> bool:
         """The listing said that it does not serve, whatever has become of it since."""

@@ -340,8 +340,9 @@ NODE_CLUSTER = Parameter(
 )
 DRAIN = (
     Parameter("dry_run", "--dry-run", "--pretend", switch=True, help="Show the effects and change nothing."),
-    Parameter("force", "--force", switch=True, help="Drain even if services lose availability."),
+    Parameter("force", "--force", switch=True, help="Drain even if services stop, or start without their data."),
     Parameter("detach", "-d", "--detach", switch=True, help="Start the drain and exit without waiting."),
+    Parameter("wait", "--wait", switch=True, help="Wait until the node is drained (the default)."),
     Parameter(
         "timeout_s",
         "--timeout",

@@ -47,6 +47,7 @@ def drain(
     dry_run: bool,
     force: bool,
     detach: bool,
+    wait: bool,
     timeout_s: float,
     form: str,
 ) -> None:
@@ -54,6 +55,7 @@ def drain(
 
     NODE is a node's hostname, ID or address, or a machine's ID or logical ID. Replicas move at the pace of their
     workload's rollouts. A drain that would take a service down or leave a replica without a node needs --force.
+    A service with a pinned volume does not move: it waits until the node is active again.
 
     Waits until the node is empty. After Ctrl-C or a timeout, the drain continues. To cancel it, or to use the node
     again, run `skep activate`.
@@ -64,6 +66,8 @@ def drain(
       skep drain worker-2 --why "kernel update"
       skep drain 10.20.0.12 --cluster production --timeout 5m
     """
+    if detach and wait:
+        raise Failure("--detach cannot be combined with --wait")
     change = client.post(_path(name, "drain"), {"cluster": cluster, "why": why, "force": force, "dryRun": dry_run})
     node, effects = change["node"], change["effects"]
     name = plain(node["name"])
@@ -120,7 +124,7 @@ def effects_table(effects: list[View]) -> Table:
             one["service"],
             f"{one['replicas']} of {one['running']}",
             one["effect"] + (" (unsafe)" if one["needsForce"] else ""),
-            one["detail"] + (f"; data stays on the node: {', '.join(one['volumes'])}" if one["volumes"] else ""),
+            one["detail"],
         )
         for one in effects
     )

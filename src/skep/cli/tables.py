@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 PROBLEM_STATES = (
     ("RollRefused", True, "Refused"),
+    ("HoldsData", True, "HoldsData"),
     ("WaitingForVolume", True, "Waiting"),
     ("Progressing", False, "Failed"),
     ("NameConflict", True, "Conflict"),
@@ -37,7 +38,7 @@ REASON_STATES = {"Paused": "Paused", "DeployedElsewhere": "TakenOver"}
 WITHOUT_REASON = ("CrashLooping", "Waiting")
 """States whose reason adds nothing to the message."""
 
-FINAL = ("Refused", "Failed", "Paused", "TakenOver")
+FINAL = ("Refused", "Failed", "Paused", "TakenOver", "HoldsData")
 """States that last until a user acts (semantics.md W46, W54)."""
 
 

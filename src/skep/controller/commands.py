@@ -316,12 +316,13 @@ class Commands:
     async def _mark_deleted(self, key: Key, author: Author, again: bool, leave: bool) -> ChangeView:
         before = await self._catalog.require(key)
         after = await self._catalog.mark_removed(key, author, again=again, leave=leave)
+        lost = self._predictor.lost_data(key, leave=after.leave)
         effects = await self._predictor.of_removal(before, leave=after.leave)
         if before.generation != after.generation:
             self._announce(key, "removed", after)
         ends = after.leave and self._topology.role(spec_of(after.spec)) is Role.MANAGER
         notes = ("the Swarm ends, with all its services, secrets and configs",) if ends else ()
-        return ChangeView(str(key), "removed", after.generation, effects=effects, notes=notes)
+        return ChangeView(str(key), "removed", after.generation, effects=effects, notes=(*lost, *notes))
 
     async def free(self, key: Key, who: str, why: str = "", if_generation: int | None = None) -> ChangeView:
         """Stop managing the object and leave its members running. Actions in flight finish (W23).

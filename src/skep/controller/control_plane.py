@@ -21,6 +21,7 @@ from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.commands import Commands
 from skep.controller.container_inventory import CLASSIC_AGE_S
 from skep.controller.container_workloads import ContainerBackend
+from skep.controller.data_guard import DataGuard
 from skep.controller.drain_queue import DrainQueue
 from skep.controller.engines import StaticClusters
 from skep.controller.event_watch import EventWatch, Wakeups
@@ -240,7 +241,7 @@ class ControlPlane:
         self._logs = WorkloadLogs(self.replicas, log_connections, world.clock)
         self._exec = ExecSessions(self.replicas, self.node_engines, self._event_log, world.clock, world.rng)
         self._drain_queue = DrainQueue(
-            world.store, world.clusters, self._event_log, world.clock, world.rng, self._drain_scope
+            world.store, world.clusters, self._event_log, world.clock, world.rng, self._drain_scope, self.pins
         )
         world.wakeups.listeners.append(self._drain_queue.cluster_changed)
         self._nodes = Nodes(
@@ -414,7 +415,10 @@ class ControlPlane:
             self._reach,
         )
         groups = HostBackend(self._hosts, machines, options.limits, options.drain_wait_s, options.poll_s)
-        return {Kind.GROUP: groups, Kind.WORKLOAD: self._workload_backend(term)}
+        return {
+            Kind.GROUP: DataGuard(groups, self.pins, world.clusters, world.clock),
+            Kind.WORKLOAD: self._workload_backend(term),
+        }
 
     def _workload_backend(self, term: int) -> Backend:
         world, options = self._world, self._options

@@ -9,6 +9,7 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from random import Random
 
 from skep.controller.backend import DrainScope
@@ -16,6 +17,7 @@ from skep.controller.clusters import ClusterRegistry
 from skep.controller.reconciler import Drains
 from skep.controller.repository import EventLog
 from skep.controller.revisions import attribution
+from skep.controller.volume_pins import Pins
 from skep.logs import log
 from skep.model.engine import Node
 from skep.model.errors import RefusedError, SkepError, StaleTermError
@@ -24,7 +26,7 @@ from skep.model.service_drain import nodes_left
 from skep.model.views import DrainEffectView
 from skep.node_drain import MOVES_SHARE, POLL_S, NodeDrain, Slot, pending_replicas
 from skep.planner.drain_effects import drain_effects, harm
-from skep.ports import Clock, Engine, Store
+from skep.ports import Clock, Store
 
 MARK = "draining/"
 """Store prefix for the clusters with unfinished drains."""
@@ -42,10 +44,7 @@ RETRY_S = 2.0
 """Delay before a drain continues after an error."""
 
 
-async def effects_on(manager: Engine, node: Node) -> tuple[DrainEffectView, ...]:
-    """Predict a drain from the current state of the Swarm."""
-    tasks = await manager.tasks({"desired-state": ["running", "ready"]})
-    return drain_effects(node, await manager.nodes(), await manager.services(), tasks)
+Predict = Callable[[], Awaitable[tuple[DrainEffectView, ...]]]
 
 
 class DrainQueue:
@@ -59,9 +58,10 @@ class DrainQueue:
         clock: Clock,
         rng: Random,
         scope: Callable[[str], Awaitable[DrainScope]],
+        pins: Pins,
     ) -> None:
         self._store, self._clusters, self._event_log = store, clusters, event_log
-        self._clock, self._rng, self._scope = clock, rng, scope
+        self._clock, self._rng, self._scope, self._pins = clock, rng, scope, pins
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._current: dict[str, _Attempt] = {}
         self._nodes_changed: dict[str, asyncio.Event] = {}
@@ -102,11 +102,22 @@ class DrainQueue:
 
     # --- Requests
 
+    async def effects(self, cluster: str, node: Node) -> tuple[DrainEffectView, ...]:
+        """Predict a drain from the current state of the Swarm."""
+        manager = await self._clusters.manager(cluster)
+        tasks = await manager.tasks({"desired-state": ["running", "ready"]})
+        remote = {pin.volume for pin in (await self._pins.stored(cluster)).values() if pin.exempt == "remote"}
+
+        def is_shared(volume: str) -> bool:
+            return cluster in self._pins.shared or volume in remote
+
+        return drain_effects(node, await manager.nodes(), await manager.services(), tasks, is_shared)
+
     async def add(self, cluster: str, node: Node, drain: Drain) -> tuple[DrainEffectView, ...]:
         """Pause the node and queue its drain. Raises RefusedError for a harmful drain, unless it is forced."""
         steps = self._steps(cluster)
         async with self._locks[cluster]:
-            effects = await effects_on(await steps.manager(), node)
+            effects = await self.effects(cluster, node)
             is_new = drain_of(node) != drain
             if is_new and not drain.force and harm(effects):
                 raise RefusedError(
@@ -246,7 +257,7 @@ class DrainQueue:
                 return await self._budget.held_by_groups(scope)
 
         with suppress(_SupersededError):
-            obstacle = await attempt.move(held, scope.drain_wait_s)
+            obstacle = await attempt.move(held, partial(self.effects, cluster, attempt.node), scope.drain_wait_s)
             await self._mark(cluster)
             if obstacle:
                 await self._cancel(cluster, attempt, obstacle)
@@ -297,7 +308,7 @@ class _Attempt:
         self._stopping: dict[str, str] = {}
         """The names of the services that a forced drain is expected to stop, by ID."""
 
-    async def move(self, held: Callable[[], Awaitable[str]], timeout_s: float) -> str:
+    async def move(self, held: Callable[[], Awaitable[str]], predict: Predict, timeout_s: float) -> str:
         """Move skep's own services off the node. Return why the drain must be cancelled, or ""."""
         node, moves, force = self.node, self._steps.moves, self.drain.force
         self._slots = await self._steps.moving(node)
@@ -320,11 +331,11 @@ class _Attempt:
                 return f"machines were still leaving or joining the Swarm after {timeout_s:.0f} s"
             if not await self._wait(may_begin, limit_s) and not force:
                 return f"a rollout was still in progress after {limit_s:.0f} s"
-            if not force and (obstacle := harm(await effects_on(await self._steps.manager(), node))):
+            if not force and (obstacle := harm(await predict())):
                 return obstacle
         if force:
             manager = await self._steps.manager()
-            names = {one.service for one in await effects_on(manager, node) if one.effect == "stop"}
+            names = {one.service for one in await predict() if one.effect == "stop"}
             self._stopping = {s.id: s.name for s in await manager.services() if s.name in names}
         async with self._lock:
             await self.check()

@@ -138,7 +138,9 @@ class DryRuns:
         document = await self.catalog.require(key)
         plan = PlanView(str(key), "removed", generation=document.generation)
         if key.kind is not Kind.STACK:
-            return replace(plan, effects=await self.predictor.of_removal(document, leave=leave or document.leave))
+            leave = leave or document.leave
+            effects = await self.predictor.of_removal(document, leave=leave)
+            return replace(plan, effects=effects, notes=self.predictor.lost_data(key, leave=leave))
         members = [one for one in (await self.view(key)).members if one.life != "unmanaged"]
         services = tuple(ServicePlanView(one.id, "removed", replicas=one.running) for one in members)
         notes = (STACK_REMOVED, *await self._kept_volumes(key))

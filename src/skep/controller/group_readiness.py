@@ -17,6 +17,8 @@ from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.plan import ActionKind, NoteKind
 from skep.model.spec import GroupSpec, Key, Kind
 from skep.model.state import Record
+from skep.planner.data_holds import holds_data
+from skep.planner.members import is_current
 from skep.ports import Clock
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument, spec_of
@@ -111,10 +113,12 @@ class GroupReadiness:
             self._idle.pop(document.key, None)
             return ActionKind.DRAIN in under_way
         seen = _seen_of(document, standing)
-        if under_way & _MOVES or (seen is not None and seen.desired.hold_drain):
+        if under_way & _MOVES or (seen is not None and seen.desired.hold_drain and not _only_data_is_left(seen)):
             self._idle.pop(document.key, None)
             return True
-        is_for_people = seen is not None and any(n.kind in _FOR_PEOPLE for n in seen.plan.notes)
+        is_for_people = seen is not None and (
+            _only_data_is_left(seen) or any(n.kind in _FOR_PEOPLE for n in seen.plan.notes)
+        )
         return not is_for_people and self._idle_s(document) < STANDSTILL_S
 
     def _idle_s(self, document: SpecDocument) -> float:
@@ -125,6 +129,13 @@ class GroupReadiness:
             since_s = now_s
         self._idle[document.key] = (document.generation, since_s)
         return now_s - since_s
+
+
+def _only_data_is_left(seen: LastReconcile) -> bool:
+    """Whether the group holds machines for their data, and has finished with all others."""
+    others = (member for member in seen.observed.members if not holds_data(seen.desired, member))
+    is_held = any(note.kind is NoteKind.HOLDS_DATA for note in seen.plan.notes)
+    return is_held and all(member.healthy and is_current(seen.desired, member) for member in others)
 
 
 def _seen_of(document: SpecDocument, standing: KeyState) -> LastReconcile | None:

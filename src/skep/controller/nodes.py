@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 
 from skep.controller.clusters import NO_SWARM, ClusterRegistry, unplaced
-from skep.controller.drain_queue import DrainQueue, effects_on
+from skep.controller.drain_queue import DrainQueue
 from skep.controller.engines import StaticClusters
 from skep.controller.group_readiness import KeyState
 from skep.model.dataclass import dataclass
@@ -70,7 +70,7 @@ class Nodes:
         found = await self._find(name, cluster)
         before = drain_of(found.node)
         if dry_run or (before and before.done):
-            effects = await effects_on(await self._clusters.manager(found.cluster), found.node)
+            effects = await self._queue.effects(found.cluster, found.node)
             return NodeChangeView(self._view(found), False, effects)
         drain = before or Drain(who, why, self._clock.wall_s(), force)
         if force and not drain.force:

@@ -16,6 +16,7 @@ from skep.model.spec import GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
 from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView, PositionView
 from skep.planner import container_spec, service_spec
+from skep.planner.data_holds import whereabouts
 from skep.planner.hosts import host_effects
 from skep.planner.messages import (
     EVERYWHERE,
@@ -60,7 +61,7 @@ class EffectPredictor:
         `request` has the specs that are applied with it.
         """
         if isinstance(after, GroupSpec) and self._topology.lender(after):
-            return await self._hosts.effects(after, request)
+            return await self._hosts.effects(after, request, self._volumes(after.key))
         seen = self._seen(after.key)
         if (seen is None and before is not None) or (adopt and (seen is None or not seen.observed.members)):
             return ()
@@ -73,6 +74,10 @@ class EffectPredictor:
         effects = await self._of_workload(before, after, seen)
         may_roll = resolve and "@" not in after.image and not _pause(before)
         return _kept_unless("resolve", effects) if may_roll else effects
+
+    def _volumes(self, key: Key) -> Mapping[str, tuple[str, ...]]:
+        seen = self._seen(key)
+        return {member.id: member.volumes for member in seen.observed.members} if seen else {}
 
     def is_unaccounted(self, key: Key) -> bool:
         """Whether the members follow a spec that the restored history lacks."""
@@ -89,8 +94,22 @@ class EffectPredictor:
         if self._topology.lender(spec):
             return await self._hosts.removal_effects(spec.key, leave=leave)
         if isinstance(spec, GroupSpec):
-            return await self.of(document, replace(spec, allocation=replace(spec.allocation, size=0, logical_ids=())))
+            seen = self._seen(spec.key)
+            if seen is None or EVERYTHING in seen.observed.silent:
+                return ()
+            desired = Desired(spec.key, 0, 0, "", removed=True)
+            return member_effects(desired, seen.observed, await self._ledger(spec.key, seen))
         return await self.of(document, replace(spec, count=0, mode="replicated"))
+
+    def lost_data(self, key: Key, *, leave: bool) -> tuple[str, ...]:
+        """A note on the pinned volumes that the deletion of a group destroys, or takes out of their Swarm."""
+        seen = self._seen(key)
+        holders = [member for member in seen.observed.members if member.volumes] if seen else []
+        if seen is None or not holders or (seen.desired.hosts and not leave):
+            return ()
+        if seen.desired.hosts:
+            return (f"pinned data leaves the Swarm, and stays on its disk: {whereabouts(holders, 'host')}",)
+        return (f"pinned data is destroyed: {whereabouts(holders)}",)
 
     async def _of_group(
         self, before: SpecDocument | None, spec: GroupSpec, seen: LastReconcile | None

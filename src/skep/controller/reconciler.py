@@ -34,7 +34,7 @@ from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan
 from skep.model.spec import Key, Kind
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
 from skep.planner.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
-from skep.planner.health import HealthTimers
+from skep.planner.health import HealthTimers, is_unhealthy_too_long
 from skep.planner.invariants import check_plan
 from skep.planner.members import record_completions, remaining
 from skep.planner.messages import events_between, explain_action
@@ -708,7 +708,8 @@ def is_awaited(desired: Desired, observed: Observed, ledger: Ledger, wall_s: flo
         return False
     startup_s = desired.limits.startup_s
     coming = _is_under_way(ledger, ActionKind.CREATE, wall_s, startup_s)
-    return coming or (not desired.hosts and any(_joins(m, startup_s) for m in observed.members))
+    hopeful = (m for m in observed.members if not (m.volumes and is_unhealthy_too_long(desired, m)))
+    return coming or (not desired.hosts and any(_joins(m, startup_s) for m in hopeful))
 
 
 def _joins(member: Member, startup_s: float) -> bool:

@@ -27,6 +27,7 @@ from skep.model.machine import CommittedGroup, GroupDescription, InstanceDescrip
 from skep.model.plan import REMOVALS
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, PluginRef, Updating
 from skep.model.state import EVERYTHING, Life, Phase
+from skep.planner.data_holds import explain_hold
 from skep.ports import Clock, DrainRequest, Plugins
 from skep.specs.go_json import GoDecodeError, fields, object_of, string, text, texts, unsigned
 from skep.specs.parse import SourceFile, parse
@@ -332,12 +333,15 @@ class CommittedGroups:
 
         The size is lowered last. After a crash, the group therefore replaces the machines that are gone.
         """
-        async with self._core.hold((await self._required(group)).key):
+        key = (await self._required(group)).key
+        await self._core.summary(key)  # refreshes the observation
+        async with self._core.hold(key):
             spec = _group_of(await self._required(group))
             check_size(spec.allocation, 0)
             listed = {machine.id: machine for machine in await self._machines(spec)}
             if unknown := [id for id in instances if id not in listed]:
                 raise RefusedError(f"Group '{group}' has no instance {_some(unknown, ', ')}; nothing was destroyed")
+            await self._refuse_data(key, instances)
             destroyed: set[str] = set()
             try:
                 for id in dict.fromkeys(instances):
@@ -345,6 +349,13 @@ class CommittedGroups:
                     destroyed.add(id)
             finally:
                 await self._shrink(spec, destroyed, who)
+
+    async def _refuse_data(self, key: Key, instances: Sequence[str]) -> None:
+        seen = (await self._core.standing(key)).seen
+        if seen is None:
+            raise UnavailableError(f"Group '{key.name}' has not been observed yet; nothing was destroyed")
+        if holders := [member for member in seen.observed.members if member.id in instances and member.volumes]:
+            raise RefusedError(f"nothing was destroyed: {explain_hold(holders)}")
 
     async def _destroy_machine(self, spec: GroupSpec, machine: InstanceDescription) -> None:
         flavor, request = self._plugins.flavor(spec.flavor.plugin), DrainRequest(dead=machine.life is not Life.RUNNING)

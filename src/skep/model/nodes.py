@@ -10,6 +10,7 @@ from enum import StrEnum
 
 from skep.model.dataclass import dataclass
 from skep.model.engine import Node
+from skep.model.volumes import volumes_on
 
 GROUP_LABEL = "skep.group"
 """Engine label in which the Swarm flavor names a node's group."""
@@ -45,18 +46,24 @@ class Drain:
 
 @dataclass(frozen=True, slots=True)
 class MachineNode:
-    """The Swarm node of a machine. `drain` is None unless the node was drained with `skep drain`."""
+    """The Swarm node of a machine. `drain` is None unless the node was drained with `skep drain`.
+
+    `volumes` are those whose label it has.
+    """
 
     id: str
     hostname: str
     address: str
     availability: Availability
     drain: Drain | None = None
+    volumes: tuple[str, ...] = ()
 
 
 def summary_of(node: Node) -> MachineNode:
     """Omit the fields that change often, so that an idle group needs no new plan."""
-    return MachineNode(node.id, node.hostname, address_of(node), availability_of(node), drain_of(node))
+    return MachineNode(
+        node.id, node.hostname, address_of(node), availability_of(node), drain_of(node), volumes_on(node)
+    )
 
 
 def address_of(node: Node) -> str:

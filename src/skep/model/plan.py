@@ -91,6 +91,7 @@ class NoteKind(StrEnum):
     PARTITION_SUSPECTED = "PartitionSuspected"
     IMAGE_PULL_FAILED = "ImagePullFailed"
     HOST_DOWN = "HostDown"
+    HOLDS_DATA = "HoldsData"
     JOB_FAILED = "Failed"
     PROGRESS_DEADLINE_EXCEEDED = "ProgressDeadlineExceeded"
 

@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from skep.model.engine import Service
 from skep.model.json import JsonObject, list_at, object_at
+from skep.model.volumes import pins_of
 
 OWN_LABELS = frozenset({"skep.controller", "skep.workload"})
 """What every service has that skep made."""
@@ -48,17 +49,18 @@ def may_go_first(service: Service) -> bool:
     return (
         _is_movable(service)
         and _pace(service.spec).get("Order") == "start-first"
-        and not (replicas == 1 and written_mounts(service))
+        and not (replicas == 1 and any(mount.get("Source") for mount in written_mounts(service)))
     )
 
 
 def _is_movable(service: Service) -> bool:
-    """Jobs, global services and services of other tools are left to the drain."""
+    """Jobs, global services, pinned services and services of other tools are left to the drain."""
     restart = object_at(object_at(service.spec.get("TaskTemplate")).get("RestartPolicy"))
     return (
         OWN_LABELS.issubset(service.labels)
         and "Replicated" in object_at(service.spec.get("Mode"))
         and restart.get("Condition") != "none"
+        and not pins_of(service.spec)
     )
 
 
@@ -78,10 +80,10 @@ def is_updating(service: Service) -> bool:
     return service.update_state in ("updating", "rollback_started")
 
 
-def written_mounts(service: Service) -> list[str]:
+def written_mounts(service: Service) -> list[JsonObject]:
     """The volumes and host paths that its containers write to."""
     mounts = map(object_at, list_at(service.spec, "TaskTemplate", "ContainerSpec", "Mounts"))
-    return [str(m["Source"]) for m in mounts if m.get("Source") and not m.get("ReadOnly") and m.get("Type") != "tmpfs"]
+    return [m for m in mounts if not m.get("ReadOnly") and m.get("Type") != "tmpfs"]
 
 
 def nodes_left(spec: JsonObject) -> frozenset[str]:

@@ -84,6 +84,7 @@ class Member:
     moves_to: the other group that now lists this host, if any.
     finished: all replicas of a service have completed, and no scheduler starts it again.
     spec_ms: the time of the spec that created or last updated it, or 0 (model/spec_time.py).
+    volumes: the pinned volumes on a machine's disk (planner/data_holds.py).
     """
 
     id: str
@@ -117,6 +118,7 @@ class Member:
     moves_to: str = ""
     finished: bool = False
     spec_ms: int = 0
+    volumes: tuple[str, ...] = ()
 
     @property
     def healthy(self) -> bool:
@@ -453,6 +455,8 @@ class ConditionType(StrEnum):
     ROLLED_BACK = "RolledBack"
     """skep rolled back a failed rollout. Lasts until the next change of the spec (W47)."""
     UNREACHABLE = "Unreachable"
+    HOLDS_DATA = "HoldsData"
+    """A group keeps a machine that it should remove, because pinned data lives there."""
     UNOWNED = "Unowned"
     """Unmanaged containers run under the object's name (W21)."""
     COMPLETE = "Complete"

@@ -33,6 +33,7 @@ from skep.planner.probation import is_rolling_out, probation_s
 _NOTED = {
     NoteKind.HELD: ConditionType.WAITING,
     NoteKind.HOST_DOWN: ConditionType.WAITING,
+    NoteKind.HOLDS_DATA: ConditionType.HOLDS_DATA,
     NoteKind.WAITING_FOR_QUORUM: ConditionType.WAITING,
     NoteKind.ROLL_REFUSED: ConditionType.ROLL_REFUSED,
     NoteKind.REMEDIATION_RESTRICTED: ConditionType.REMEDIATION_RESTRICTED,
@@ -260,7 +261,7 @@ def _from_notes(plan: Plan, ahead_s: float) -> list[Condition]:
     for note in plan.notes:
         kind = _NOTED.get(note.kind)
         if kind is not None and kind not in found:
-            is_whole = note.kind in (NoteKind.HELD, NoteKind.ROLL_REFUSED) and not note.subject
+            is_whole = note.kind in (NoteKind.HELD, NoteKind.ROLL_REFUSED, NoteKind.HOLDS_DATA) and not note.subject
             message = note.detail if is_whole else explain_retry(note, ahead_s, plan.key.name)
             found[kind] = Condition(kind, True, note.kind.value, message)
     return list(found.values())

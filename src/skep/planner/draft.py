@@ -7,6 +7,7 @@ from functools import cached_property
 from skep.model.plan import REMOVALS, Action, ActionKind, Note, NoteKind, Reason
 from skep.model.state import Failure, Life, Member, Role
 from skep.planner import members, placement, quorum
+from skep.planner.data_holds import holds_data
 from skep.planner.members import ENDED, Census, is_current, is_own_machine, proven_s
 from skep.planner.placement import Places
 
@@ -44,6 +45,10 @@ class Draft:
         self.wake_s: float | None = None
         self.unwanted: set[str] = set()
         """Surplus members, including those that cannot be removed yet. They are not restarted."""
+        self.held: set[str] = set()
+        """Machines that would be removed, if they did not hold pinned data."""
+        self.set_aside: set[str] = set()
+        """Those of them that have failed, and no longer count towards the size."""
         self.openings: set[str] = set()
         """Numbered slots to fill, including those that must wait."""
         self.removals = census.removing
@@ -155,6 +160,18 @@ class Draft:
             action = replace(action, source=self.census.by_id[action.member].source)
         self.actions.append(action)
 
+    def holds(self, member: Member) -> bool:
+        """Whether a member that should go must stay for its data. If so, the plan reports it."""
+        if holds_data(self.census.desired, member):
+            self.held.add(member.id)
+        return member.id in self.held
+
+    def replace_beside(self, member: Member) -> None:
+        """Make room for the replacement of a failed machine that stays. A logical ID cannot exist twice."""
+        if self.census.desired.slots is None:
+            self.set_aside.add(member.id)
+            self.total -= 1
+
     def remove(self, member: Member, reason: Reason, *, limit: int) -> bool:
         """Drain a running member or destroy any other, with at most `limit` removals at a time (N15).
 
@@ -164,6 +181,8 @@ class Draft:
         unheard = member.life is Life.DEAD and member.source in self.census.observed.silent
         if is_own_machine(self.census.desired, member) and reason is not Reason.REMOVED:
             self.note(NoteKind.HELD, member.id, f"skep runs on {member.slot} and cannot remove its own machine")
+            return False
+        if self.holds(member):
             return False
         if not_ours or unheard or member.id in self.census.busy or self.removals >= limit:
             return False

@@ -1,11 +1,11 @@
 """Predicts the effect of draining a node on each service that runs there."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from skep.model.engine import Node, Service, Task
-from skep.model.json import object_at, value_at
+from skep.model.json import JsonObject, object_at, value_at
 from skep.model.service_drain import (
     is_moved,
     is_settled,
@@ -16,14 +16,22 @@ from skep.model.service_drain import (
 )
 from skep.model.service_update import disturbs_others
 from skep.model.views import DrainEffectView
+from skep.model.volumes import pins_of, volumes_on
 from skep.planner.constraints import is_open
 from skep.planner.scheduler import Scheduler, number_at
 
 
 def drain_effects(
-    node: Node, nodes: Sequence[Node], services: Sequence[Service], tasks: Sequence[Task]
+    node: Node,
+    nodes: Sequence[Node],
+    services: Sequence[Service],
+    tasks: Sequence[Task],
+    is_shared: Callable[[str], bool] = lambda volume: False,
 ) -> tuple[DrainEffectView, ...]:
-    """Return the effects, sorted by service. Nothing runs on a node that is down."""
+    """Return the effects, those on data first, and otherwise by service. Nothing runs on a node that is down.
+
+    `is_shared` says whether other nodes have the data of a named volume too.
+    """
     up = {n.id for n in nodes if n.state != "down"}
     running: defaultdict[str, list[Task]] = defaultdict(list)
     own: defaultdict[str, list[Task]] = defaultdict(list)
@@ -34,12 +42,47 @@ def drain_effects(
     scheduler = Scheduler([n for n in nodes if n.id != node.id and is_open(n)], services, tasks, "other ")
     ordered = sorted(services, key=lambda s: s.name)
     effects = (_effect(node, s, running[s.id], scheduler, disturbs_others(s, own[s.id], node.id)) for s in ordered)
-    return tuple(effect for effect in effects if effect.replicas or effect.needs_force)
+    told = (_with_data(effect, node, s, is_shared) for effect, s in zip(effects, ordered, strict=True))
+    return tuple(sorted((effect for effect in told if effect.replicas or effect.needs_force), key=_worst_first))
+
+
+def _worst_first(effect: DrainEffectView) -> tuple[bool, bool]:
+    """A start without the data is worse than a wait for it."""
+    return not (effect.volumes and effect.effect != "stop"), not (effect.volumes and effect.needs_force)
+
+
+def _with_data(
+    effect: DrainEffectView, node: Node, service: Service, is_shared: Callable[[str], bool]
+) -> DrainEffectView:
+    """Put the consequence for the service's data before all others."""
+    if not effect.replicas:
+        return effect
+    if pinned := tuple(volume for volume in pins_of(service.spec) if volume in volumes_on(node)):
+        detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
+        return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
+    own = (mount for mount in written_mounts(service) if _is_on_the_node(mount, is_shared))
+    volumes = tuple(str(mount.get("Source") or f"the anonymous volume at {mount.get('Target')}") for mount in own)
+    if not volumes:
+        return effect
+    if effect.effect == "stop":
+        return replace(
+            effect, detail=f"{effect.detail}, and its data stays on the node ({', '.join(volumes)})", volumes=volumes
+        )
+    empty = f"it would start empty elsewhere, and its data stays on the node ({', '.join(volumes)})"
+    return replace(effect, detail=f"{empty}; {effect.detail}", volumes=volumes)
+
+
+def _is_on_the_node(mount: JsonObject, is_shared: Callable[[str], bool]) -> bool:
+    driver, source = object_at(mount, "VolumeOptions", "DriverConfig"), str(mount.get("Source") or "")
+    options = object_at(driver, "Options")
+    is_remote = driver.get("Name") not in (None, "", "local") or options.get("type") not in (None, "none")
+    return mount.get("Type") == "bind" or not (is_remote or (source and is_shared(source)))
 
 
 def harm(effects: Sequence[DrainEffectView]) -> str:
-    """Describe the effects that need --force, or return ""."""
-    return "; ".join(f"{effect.service}: {effect.detail}" for effect in effects if effect.needs_force)
+    """Describe the effects that need --force, with all others that leave data behind. Empty if none needs it."""
+    told = (one for one in effects if one.needs_force or (one.volumes and one.effect != "stop"))
+    return "; ".join(f"{one.service}: {one.detail}" for one in told) if any(e.needs_force for e in effects) else ""
 
 
 def _effect(
@@ -47,8 +90,7 @@ def _effect(
 ) -> DrainEffectView:
     """`stays`: no update may move the service's replicas, so they stay until the drain stops them."""
     here = sum(task.node_id == node.id for task in running)
-    volumes = tuple(written_mounts(service)) if here else ()
-    stop = DrainEffectView(service.name, here, len(running), "stop", "", needs_force=bool(here), volumes=volumes)
+    stop = DrainEffectView(service.name, here, len(running), "stop", "", needs_force=bool(here))
     mode = object_at(service.spec, "Mode")
     if "Global" in mode:
         if here == len(running):

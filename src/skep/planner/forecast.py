@@ -12,6 +12,7 @@ from skep.model.dataclass import dataclass
 from skep.model.plan import ActionKind, NoteKind, Plan
 from skep.model.state import EVERYTHING, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
 from skep.planner import members
+from skep.planner.data_holds import holds_data
 from skep.planner.health import is_unhealthy_too_long, replaced_in_s
 from skep.planner.members import (
     ENDED,
@@ -86,6 +87,7 @@ class Forecast:
         if member.life is Life.STOPPED:
             return Next("started")
         of_machine = self._of_host if self.desired.hosts else self._of_machine
+        of_machine = self._of_holder if holds_data(self.desired, member) else of_machine
         return self._of_numbered(member) if self.desired.numbered else of_machine(member)
 
     def entry_of(self, member: Member) -> Entry | None:
@@ -328,6 +330,11 @@ class Forecast:
                 Next(kept) if member.in_maintenance or member.unreached else Next("replaced if still unhealthy", at_s)
             )
         return Next()
+
+    def _of_holder(self, member: Member) -> Next:
+        if member.healthy and is_current(self.desired, member):
+            return Next("repaired in place" if member.drift else "")
+        return Next(f"kept for volume {', '.join(member.volumes)}")
 
     def _of_host(self, member: Member) -> Next:
         if not is_current(self.desired, member):

@@ -6,16 +6,20 @@ from skep.model.dataclass import dataclass
 from skep.model.plan import Action, ActionKind, NoteKind, Reason
 from skep.model.spec import Key
 from skep.model.state import EVERYTHING, HEALTH, Desired, Health, Life, Member, Observed, Role
+from skep.planner.data_holds import holds_data
 from skep.planner.draft import Draft
 from skep.planner.members import Census, health_known, is_current, is_cut_off
 
 
 def start_stopped(draft: Draft) -> None:
-    """Restart stopped machines. Replace a machine after too many failed starts, unless it is a manager."""
+    """Restart stopped machines. Replace a machine after too many failed starts, unless it is a manager.
+
+    A machine with pinned data is started again and again, beside its replacement.
+    """
     for member in draft.untouched():
         if member.life is not Life.STOPPED or _is_unneeded(draft, member):
             continue
-        if _starts_exhausted(draft.census, member) and not member.in_maintenance:
+        if _will_not_start(draft.census, member) and not draft.holds(member):
             draft.remove(member, Reason.DEAD, limit=draft.census.desired.limits.parallel)
         else:
             draft.try_act(Action(ActionKind.START, Reason.STOPPED, member.slot, member.id))
@@ -30,6 +34,17 @@ def _votes(desired: Desired) -> bool:
     return desired.role is Role.MANAGER and desired.formed
 
 
+def _will_not_start(census: Census, member: Member) -> bool:
+    return member.life is Life.STOPPED and not member.in_maintenance and _starts_exhausted(census, member)
+
+
+def replace_beside_unstartable(draft: Draft) -> None:
+    """Replace the machines with pinned data whose starts have failed, also during another attempt."""
+    for member in draft.census.staying:
+        if _will_not_start(draft.census, member) and draft.holds(member):
+            draft.replace_beside(member)
+
+
 def _starts_exhausted(census: Census, member: Member) -> bool:
     failure = census.failure(member.id, ActionKind.START)
     return not _votes(census.desired) and failure is not None and failure.count >= census.desired.limits.start_attempts
@@ -42,12 +57,16 @@ def replace_unhealthy(draft: Draft) -> None:
         return
     sick = [m for m in census.staying if is_unhealthy_too_long(census.desired, m) and not m.unreached]
     _wake_for_the_next(draft)
-    if len(sick) > _unhealthy_max(census.desired):
+    kept = sum(holds_data(census.desired, m) for m in sick)
+    replaced = min(kept, max(0, len(census.staying) + len(census.creating) - census.desired.size))
+    if len(sick) - replaced > _unhealthy_max(census.desired):
         draft.note(NoteKind.REMEDIATION_RESTRICTED, detail=f"{len(sick)} of {census.desired.size} are unhealthy")
         return
     free = {m.id for m in draft.untouched()}
     for member in sick:
-        if member.id in free:
+        if draft.holds(member):
+            draft.replace_beside(member)
+        elif member.id in free:
             draft.remove(member, Reason.UNHEALTHY, limit=1)
 
 
@@ -109,8 +128,12 @@ def _unhealthy_max(desired: Desired) -> int:
 
 def _wake_for_the_next(draft: Draft) -> None:
     for member in draft.census.staying:
-        if member.sick_s > 0 and not member.in_maintenance and not is_unhealthy_too_long(draft.census.desired, member):
-            draft.wake_in(_health_timeout_s(draft.census.desired, member) - member.sick_s)
+        if (
+            member.sick_s > 0
+            and not member.in_maintenance
+            and (left_s := replaced_in_s(draft.census.desired, member)) > 0
+        ):
+            draft.wake_in(left_s)
 
 
 # --- Health timers

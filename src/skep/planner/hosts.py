@@ -18,6 +18,7 @@ from skep.model.plan import REMOVALS, Action, ActionKind, HostChange, NoteKind, 
 from skep.model.state import HEALTH, Desired, Health, Life, Member, Observed, Role
 from skep.model.views import EffectView
 from skep.planner.constraints import holds
+from skep.planner.data_holds import holds_data
 from skep.planner.draft import Draft
 from skep.planner.members import first_to_go, health_known
 
@@ -226,7 +227,7 @@ def remove_healthy(draft: Draft) -> None:
     census = draft.census
     present = {m.slot for m in census.staying if m.id not in census.busy} | dict(census.observed.awaited).keys()
     if missing := [slot for slot in census.desired.slots or () if slot not in present]:
-        for member in (m for m in draft.untouched() if m.healthy and m.fingerprint != LISTED):
+        for member in (m for m in draft.untouched() if m.healthy and m.fingerprint != LISTED and not draft.holds(m)):
             draft.note(NoteKind.HELD, member.id, f"new hosts join first: {', '.join(missing)}")
         return
     _remove_unlisted(draft, healthy=True)
@@ -234,7 +235,7 @@ def remove_healthy(draft: Draft) -> None:
 
 def _remove_unlisted(draft: Draft, *, healthy: bool) -> None:
     census = draft.census
-    unlisted = [m for m in draft.untouched() if m.fingerprint != LISTED and m.healthy is healthy]
+    unlisted = [m for m in draft.untouched() if m.fingerprint != LISTED and not draft.holds(m) and m.healthy is healthy]
     for member in first_to_go(census, unlisted) if health_known(census.observed) else ():
         draft.remove(member, Reason.SURPLUS, limit=census.desired.limits.parallel)
 
@@ -292,7 +293,7 @@ def host_effects(desired: Desired, observed: Observed) -> tuple[EffectView, ...]
 
 
 def _effects_on(desired: Desired, member: Member) -> tuple[str, ...]:
-    if member.fingerprint != LISTED:
+    if member.fingerprint != LISTED and not holds_data(desired, member):
         change = _departure(desired, member)
         return (HostChange.LEAVE if change is HostChange.FORGET else change,)
     if member.life is Life.GONE:

@@ -333,11 +333,22 @@ def _hosts(view: View) -> Iterator[str]:
             yield f"{action.kind} {action.slot} does not do to the host what its group asks for"
 
 
+def _data(view: View) -> Iterator[str]:
+    """A machine with pinned data is drained or removed only with its group. A host may move to another group."""
+    for member in () if view.desired.removed else view.taken:
+        if member.volumes and member.life is not Life.GONE and not member.moves_to:
+            yield f"{member.id} would be removed, but holds volume {member.volumes[0]}"
+
+
 def _ceiling(view: View) -> Iterator[str]:
-    """Creations never exceed the size plus the surge. Members being removed still count (W42, N39)."""
+    """Creations never exceed the size plus the surge. Members being removed still count (W42, N39).
+
+    Failed machines that stay for their data do not, unless they have a logical ID.
+    """
     if not view.creates:
         return
-    total = len(view.staying) + len(view.promised) + len(view.creates)
+    failed = {m.id for m in view.staying if m.volumes and not m.healthy and view.desired.slots is None}
+    total = len(view.staying) - len(failed) + len(view.promised) + len(view.creates)
     there = total + len(view.leaving) + len(view.alive) - len(view.staying)
     allowed = view.desired.size + view.desired.max_surge
     if there > allowed:
@@ -501,6 +512,7 @@ _RULES = (
     _drains,
     _own,
     _hosts,
+    _data,
     _ceiling,
     _floor,
     _surplus,

@@ -111,6 +111,7 @@ _HOST_CHANGES = {
 
 _NOTES = {
     NoteKind.HELD: "waiting",
+    NoteKind.HOLDS_DATA: "skep does not remove a machine with pinned data",
     NoteKind.HOST_DOWN: "skep does not replace hosts",
     NoteKind.WAITING_FOR_QUORUM: "waiting for the managers' quorum",
     NoteKind.PAUSED: "the rollout is paused",

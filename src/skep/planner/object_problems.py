@@ -136,6 +136,13 @@ RULES = {
     "ServiceFailed": Rule(AT_ONCE, "a service has failed", _FIX_AND_RETRY, _RETRY, ""),
     "ObjectMissing": Rule(AT_ONCE, "a network, config or secret is missing", "Fix the error.", next="skep retries"),
     "RollRefused": Rule(AT_ONCE, "the spec cannot be rolled out", "Fix the error.", next=""),
+    "HoldsData": Rule(
+        AT_ONCE,
+        "a machine with pinned data is not replaced or removed",
+        "To keep the data, repair the machine or undo the change.",
+        "skep volume ls",
+        "skep continues when the machine holds no pinned volume",
+    ),
     "RevisionFailed": Rule(AT_ONCE, "the release of generation {generation} failed", _FIX_RELEASE, _UNDO, ""),
     "Failed": Rule(AT_ONCE, "the job failed", _FIX_AND_RETRY, _LOGS, ""),
     "RetriesExhausted": Rule(AT_ONCE, "no restart attempts are left", _FIX_AND_RETRY, _LOGS, ""),

@@ -14,6 +14,7 @@ from skep.model.spec import Kind
 from skep.model.state import EVERYTHING, Desired, Ledger, Life, Member, Observed, Phase
 from skep.model.views import EffectView
 from skep.planner import health, hosts, replicas, rollout
+from skep.planner.data_holds import explain_hold, holds_data, in_surplus_order
 from skep.planner.draft import Draft
 from skep.planner.members import ENDED, LASTING_MAX_S, Census, first_to_go, health_known, is_current, keep_order, take
 from skep.planner.placement import STREAK_FULL
@@ -24,7 +25,9 @@ CONVERGING_S = 1.0
 UNLISTED_S = 5.0
 """Poll interval while a container list may be stale. It catches up within about a minute (F9)."""
 
-_LASTING = frozenset({NoteKind.PAUSED, NoteKind.ROLL_REFUSED, NoteKind.REVISION_FAILED, NoteKind.BACKING_OFF})
+_LASTING = frozenset(
+    {NoteKind.PAUSED, NoteKind.ROLL_REFUSED, NoteKind.REVISION_FAILED, NoteKind.BACKING_OFF, NoteKind.HOLDS_DATA}
+)
 """Notes that need no polling: they wait for the user or have their own timer."""
 
 
@@ -119,7 +122,9 @@ def _refused_by_cluster(census: Census, member: Member) -> bool:
 def _remove_surplus(draft: Draft) -> None:
     census, desired = draft.census, draft.census.desired
     extra = _extra_cattle(census, draft.awaited) if desired.slots is None else _extra_pets(census)
-    draft.unwanted.update(m.id for m in extra)
+    if health_known(census.observed):
+        extra = [m for m in extra if not draft.holds(m)]
+    draft.unwanted.update(m.id for m in extra if not holds_data(desired, m))
     free = {m.id for m in draft.untouched()}
     for member in extra:
         if member.id not in free or not _may_go(draft, member):
@@ -144,16 +149,18 @@ def _extra_pets(census: Census) -> list[Member]:
 
 def _extra_cattle(census: Census, awaited: frozenset[str]) -> list[Member]:
     """Members above the size plus the surge of a running rollout, in removal order."""
-    desired, outdated, left = census.desired, len(census.outdated), len(census.staying)
+    desired, left = census.desired, len(census.staying)
+    to_roll = {m.id for m in census.outdated if not holds_data(desired, m)}
+    outdated = len(to_roll)
     extra: list[Member] = []
     surge = 0 if rollout.is_refused(desired) else desired.max_surge
     known = [m for m in census.staying if m.life is not Life.UNKNOWN]
-    for member in first_to_go(census, known, awaited) if left > desired.size else ():
+    for member in in_surplus_order(desired, first_to_go(census, known, awaited)) if left > desired.size else ():
         if left <= desired.size + min(surge, outdated):
             break
         extra.append(member)
         left -= 1
-        outdated -= not is_current(desired, member)
+        outdated -= member.id in to_roll
     return extra
 
 
@@ -183,11 +190,18 @@ def _fill_numbers(draft: Draft) -> None:
     replicas.fill(draft, draft.census.desired.size - draft.total - draft.settled_waiting, Reason.MISSING)
 
 
+def _note_data(draft: Draft) -> None:
+    census = draft.census
+    if held := [census.by_id[id] for id in sorted(draft.held)]:
+        draft.note(NoteKind.HOLDS_DATA, detail=explain_hold(held, "host" if census.desired.hosts else MACHINE))
+
+
 _MACHINES_AND_SERVICES: Sequence[Step] = (
     _clean_up,
     _remove_surplus,
     health.start_stopped,
     _update_in_place,
+    health.replace_beside_unstartable,
     health.replace_unhealthy,
     rollout.remove_old,
     _fill_missing,
@@ -195,6 +209,7 @@ _MACHINES_AND_SERVICES: Sequence[Step] = (
     rollout.await_probation,
     rollout.note_overdue,
     rollout.note_paused,
+    _note_data,
 )
 """Steps for machines and services."""
 
@@ -206,6 +221,7 @@ _HOSTS: Sequence[Step] = (
     hosts.remove_healthy,
     hosts.note_down,
     rollout.note_paused,
+    _note_data,
     hosts.name_changes,
 )
 """Steps for people's own hosts. None replaces or starts one."""
@@ -253,6 +269,9 @@ def _is_at_rest(draft: Draft) -> bool:
     size = 0 if census.desired.removed or is_refused else census.desired.size
     lasting = all(note.kind in _LASTING for note in draft.notes)
     quiet = not census.ledger.entries and not draft.actions and lasting and census.observed.complete
+    if draft.held:
+        others_are_well = all(m.healthy or m.id in draft.held for m in census.staying)
+        return quiet and others_are_well and draft.total >= size
     return quiet and census.available == len(census.staying) == size
 
 
@@ -289,7 +308,9 @@ def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tupl
         kept, surplus = _pets(census)
         missing = desired.size - len({m.slot for m in kept} | {e.slot for e in census.creating})
     stays = desired.paused or rollout.is_refused(desired)
-    replaced = [m for m in kept if not (stays or is_current(desired, m))]
+    kept = [*kept, *(m for m in surplus if holds_data(desired, m))]
+    surplus = [m for m in surplus if not holds_data(desired, m)]
+    replaced = [m for m in kept if not (stays or is_current(desired, m) or holds_data(desired, m))]
     return _non_empty(
         (
             _effect("create", what, max(0, missing)),
@@ -303,7 +324,7 @@ def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tupl
 def _cattle(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
     """Split members without slots into those that are kept or replaced, and the surplus."""
     extra = max(0, len(census.staying) + len(census.creating) - census.desired.size)
-    order = first_to_go(census, census.staying)
+    order = in_surplus_order(census.desired, first_to_go(census, census.staying))
     return order[extra:], order[:extra]
 
 

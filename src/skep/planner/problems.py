@@ -271,7 +271,7 @@ class Causes:
         has_failed_machine = symptom.kind == "group" and any(
             one.node.group == symptom.name and one.problem.reason not in _DELIBERATE for one in self._incidents.values()
         )
-        if has_failed_machine and problem and reason not in ("Updating", "Removing"):
+        if has_failed_machine and problem and reason not in ("Updating", "Removing", "HoldsData"):
             self._repairs[symptom.name] = problem
         if outage and reason in _OUTAGE_SYMPTOMS:
             self._explained.setdefault(outage.id, []).append(symptom)

@@ -5,6 +5,7 @@ import math
 from skep.model.plan import REMOVALS, NoteKind, Reason
 from skep.model.state import Desired, Ledger, Member, Observed, Progress, Role
 from skep.planner import replicas
+from skep.planner.data_holds import holds_data
 from skep.planner.draft import Draft
 from skep.planner.members import (
     Census,
@@ -32,7 +33,8 @@ def remove_old(draft: Draft) -> None:
     desired = draft.census.desired
     if not _may_roll(draft):
         return
-    old = [m for m in draft.untouched() if not is_current(desired, m) and m.id not in draft.awaited]
+    spared = draft.awaited | {m.id for m in draft.census.outdated if draft.holds(m)}
+    old = [m for m in draft.untouched() if not is_current(desired, m) and m.id not in spared]
     for member in first_to_go(draft.census, old, draft.awaited):
         if not (member.healthy and replicas.must_create_first(draft)) and may_leave(draft, member):
             draft.remove(member, Reason.OUTDATED, limit=drains(desired))
@@ -92,12 +94,16 @@ def explain_stall(census: Census, progress: Progress) -> str:
 
 
 def create_new(draft: Draft) -> None:
-    """Create as many new members as the surge allows. Pets have no surge: their slots are filled as they empty."""
+    """Create as many new members as the surge allows. Pets have no surge: their slots are filled as they empty.
+
+    An outdated machine with pinned data keeps its place, and gets no successor.
+    """
     census, desired = draft.census, draft.census.desired
     if desired.slots is not None or not _may_roll(draft):
         return
-    going = {a.member for a in draft.actions if a.kind in REMOVALS}
-    staying = sum(m.id not in going for m in census.current)
+    going = {a.member for a in draft.actions if a.kind in REMOVALS} | draft.set_aside
+    kept = (m for m in census.outdated if holds_data(desired, m))
+    staying = sum(m.id not in going for m in (*census.current, *kept))
     drafted = draft.creations - draft.settled_creations
     new = staying + drafted + sum(is_current(desired, e) for e in census.creating)
     room = desired.size + desired.max_surge - draft.total - draft.settled_waiting

@@ -68,18 +68,27 @@ class HostGroups:
         )
         return next(found, None)
 
-    async def effects(self, spec: GroupSpec, request: Sequence[Spec]) -> tuple[EffectView, ...]:
-        """The effects of applying `spec` together with `request`, from the last logins and the last list of nodes."""
+    async def effects(
+        self, spec: GroupSpec, request: Sequence[Spec], volumes: Mapping[str, tuple[str, ...]]
+    ) -> tuple[EffectView, ...]:
+        """The effects of applying `spec` together with `request`, from the last logins and the last list of nodes.
+
+        `volumes` are the pinned ones of each host.
+        """
         groups = self.among(await self.stored([*request, spec]))
-        return await self._effects(groups[spec.key], groups.values(), frees=False)
+        return await self._effects(groups[spec.key], groups.values(), volumes, frees=False)
 
     async def removal_effects(self, key: Key, *, leave: bool) -> tuple[EffectView, ...]:
         groups = self.among([replace(d, removed=True) if d.key == key else d for d in await self.stored()])
-        return await self._effects(groups[key], groups.values(), frees=not leave)
+        return await self._effects(groups[key], groups.values(), {}, frees=not leave)
 
-    async def _effects(self, group: HostGroup, groups: Iterable[HostGroup], *, frees: bool) -> tuple[EffectView, ...]:
+    async def _effects(
+        self, group: HostGroup, groups: Iterable[HostGroup], volumes: Mapping[str, tuple[str, ...]], *, frees: bool
+    ) -> tuple[EffectView, ...]:
         sight = await self.parts.sight(group, listed_by(groups, group.cluster), self.parts.nodes.get(group.cluster))
-        return hosts.host_effects(replace(desired_of(group, 0), frees=frees), hosts.observe(sight))
+        observed = hosts.observe(sight)
+        members = tuple(replace(one, volumes=volumes.get(one.id, ())) for one in observed.members)
+        return hosts.host_effects(replace(desired_of(group, 0), frees=frees), replace(observed, members=members))
 
     async def release(self, place: Place, *, dissolved: bool = False) -> None:
         """Forget a freed or deleted group. Its cluster stays while objects need skep's way to the managers."""

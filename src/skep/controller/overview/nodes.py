@@ -185,7 +185,7 @@ def _with_steps(facts: NodeFacts, member: Member, forecast: Forecast, now: Now) 
         then = _REPLACEMENT if staying < desired.size else NO_STEP
     elif life is Life.STOPPED:
         step = Step("skep restarts it", step.at_s)
-        if desired.role is not Role.MANAGER:
+        if desired.role is not Role.MANAGER and not member.volumes:
             then = Step(f"skep replaces it after {desired.limits.start_attempts} failed starts")
     elif life is Life.RUNNING and _was_just_restarted(member, forecast):
         life, step = Life.STOPPED, Step("skep waits for it to become healthy after the restart")

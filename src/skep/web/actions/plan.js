@@ -115,7 +115,7 @@ export function drainPlan({ node, effects }) {
   for (const one of effects) {
     plan.items.push({ name: one.service, change: one.effect, fields: [], effects: drainEffects(one) });
     if (one.needsForce) plan.cautions.push(`Unsafe for ${one.service}: ${one.detail}`);
-    if (one.volumes.length) plan.cautions.push(`Data of ${one.service} stays on the node: ${one.volumes.join(", ")}`);
+    else if (one.volumes.length) plan.cautions.push(`For ${one.service}: ${one.detail}`);
     addTotal(plan, "replica", one.effect, one.replicas);
   }
   if (!effects.length) plan.notes.push(`No replicas run on ${node.name}`);
@@ -124,8 +124,8 @@ export function drainPlan({ node, effects }) {
 }
 
 /** @param {DrainEffectView} effect */
-function drainEffects({ effect, replicas, running, detail, needsForce }) {
-  return [`${replicas} of ${counted(running, "replica")} to ${effect}`, needsForce ? "" : detail];
+function drainEffects({ effect, replicas, running, detail, needsForce, volumes }) {
+  return [`${replicas} of ${counted(running, "replica")} to ${effect}`, needsForce || volumes.length ? "" : detail];
 }
 
 /** @param {NodeChangeView} change */

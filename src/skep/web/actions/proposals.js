@@ -76,11 +76,13 @@ async function proposeForNode(action, id) {
   const path = `${pathOf({ kind: "node", name: nodeId || id })}/${action}`;
   const change = /** @type {NodeChangeView} */ (await send("POST", path, { cluster, dryRun: true }));
   const force = change.effects.some((effect) => effect.needsForce);
+  const startsEmpty = change.effects.some(({ effect, volumes }) => volumes.length && effect !== "stop");
+  const harm = startsEmpty ? "start without their data" : "lose availability";
   return {
     plan: action === "drain" ? drainPlan(change) : activationPlan(change),
     label: `${capitalized(action)} ${change.node.name}`,
     hasChanges: change.node.availability !== (action === "drain" ? "drained" : "active"),
-    consent: force ? "Drain even though services lose availability" : "",
+    consent: force ? `Drain even though services ${harm}` : "",
     dependsOnCluster: true,
     run: (why) => send("POST", path, { cluster, why, ...(force ? { force } : {}) }),
   };
