@@ -6,9 +6,11 @@ from dataclasses import replace
 import pytest
 
 from skep.cli.click_parser import offered
+from skep.model.spec import Key
+from skep.model.views import MemberView
 from skep.model.volume_views import VolumeChangeView, VolumeListView, VolumeView
 from skep.model.volumes import VolumeState
-from tests.api.front_double import WORKLOAD, FrontDouble
+from tests.api.front_double import GROUP, WORKLOAD, FrontDouble
 from tests.api.running import Running
 from tests.cli.shell import Shell
 
@@ -43,6 +45,12 @@ def test_describe_shows_the_volumes_and_free_says_what_becomes_of_them(shell: Sh
     front.volumes.listed, front.volumes.change = VolumeListView((DATA,)), PLAN
     assert "shop_data worker-1 pinned" in " ".join(shell.skep("workload", "describe", WORKLOAD.name).out.split())
     assert "Note: a note" in shell.skep("workload", "free", WORKLOAD.name).out
+
+
+def test_a_stack_that_runs_without_its_data_is_not_ready(shell: Shell, front: FrontDouble) -> None:
+    db = MemberView("shop_db", "db", "degraded", detail="started without its data")
+    front.shown[Key.parse("stack/shop")] = replace(GROUP, key="stack/shop", kind="stack", name="shop", members=(db,))
+    assert "Degraded db: started without its data" in " ".join(shell.skep("stack", "ls").out.split())
 
 
 def test_pin_names_the_loss_first(shell: Shell, front: FrontDouble) -> None:

@@ -120,6 +120,14 @@ def state_of(view: View) -> State:
     return State("Removing" if view["removed"] else "Progressing", _activity(view, found.get("Progressing")))
 
 
+def shown_state(view: View) -> State:
+    """Like `state_of`, but an object that runs without its data is not shown as Ready. No wait depends on that."""
+    state = state_of(view)
+    strays = [one["message"] for one in view["conditions"] if one["reason"] == "DataLeftBehind"]
+    strays += [f"{one['slot']}: {one['detail']}" for one in view["members"] if one["life"] == "degraded"]
+    return State("Degraded", plain(strays[0])) if strays and state.word == "Ready" else state
+
+
 def advice(view: View) -> str:
     """The suggested action for the object's state, or an empty string."""
     state = state_of(view)
@@ -198,7 +206,7 @@ READY: Column = ("READY", lambda view: f"{known(view['ready'], view)}/{view['des
 REPLICAS: Column = ("REPLICAS", _replicas)
 OUTDATED: Column = ("OUTDATED", lambda view: str(view["outdated"]))
 GENERATION: Column = ("GENERATION", lambda view: f"{view['observedGeneration']}/{view['generation']}")
-STATE: Column = ("STATE", lambda view: state_of(view).word)
+STATE: Column = ("STATE", lambda view: shown_state(view).word)
 DETAIL: Column = ("DETAIL", lambda view: _with_age(view, _detail(view)))
 
 STATUS = (NAME, KIND, CLUSTER, READY, STATE, DETAIL)
@@ -218,9 +226,9 @@ def _detail(view: View) -> str:
     """The detail of the state, and a group's nodes that take no replicas, or a stack's orphaned services."""
     if view["kind"] == "stack" and (orphans := [one["slot"] for one in view["members"] if one["life"] == "orphaned"]):
         hint = f"orphaned: {', '.join(orphans)} (deploy with --prune to remove)"
-        return "; ".join(filter(None, (state_of(view).detail, hint)))
+        return "; ".join(filter(None, (shown_state(view).detail, hint)))
     nodes = [f"{one['node']} is {word}" for one in view["members"] if (word := _unavailable(one))]
-    return "; ".join(filter(None, (state_of(view).detail, ", ".join(nodes) if view["kind"] == "group" else "")))
+    return "; ".join(filter(None, (shown_state(view).detail, ", ".join(nodes) if view["kind"] == "group" else "")))
 
 
 def _unavailable(member: View) -> str:
@@ -367,7 +375,7 @@ def _generation(view: View) -> str:
 
 def facts(view: View) -> list[str]:
     """The name-value lines at the top of `describe`."""
-    state = state_of(view)
+    state = shown_state(view)
     unit = " services" if view["kind"] == "stack" else ""
     pairs = (
         ("Name", view["name"]),
