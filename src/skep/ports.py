@@ -622,6 +622,9 @@ class ObjectDriver(Protocol):
     async def containers(self) -> Sequence[Container]:
         """All containers of the engine. For a Swarm, these are only the manager's own."""
 
+    async def volumes(self, *, all_nodes: bool) -> tuple[Mapping[str, Sequence[Volume]], bool]:
+        """The volumes of the engine or of all nodes, by node name, and whether that covers the whole cluster."""
+
     async def kept_volumes(self) -> Sequence[str]:
         """A line for each anonymous volume that outlives the stack."""
 

@@ -25,6 +25,7 @@ from skep.model.spec import Allocation, GroupSpec, Key, Kind, Spec, StackSpec, W
 from skep.model.state import Deploy, Record, Revision, Role
 from skep.model.views import PLAIN, ApplyOptions, ChangeView, StackPlanView
 from skep.planner.messages import explain_field
+from skep.planner.stack_objects import makers_first
 from skep.ports import Clock
 from skep.specs.canonical import hidden_faults, to_json
 from skep.specs.parse import ParsedSpec, SourceFile, parse, read, require_one
@@ -154,7 +155,9 @@ class Commands:
         async with self._hosts.applying if warnings else nullcontext():
             changes = {spec.key: await self._apply_one(spec, specs, who, options) for spec in groups}
         changes |= {
-            spec.key: await self._apply_one(spec, specs, who, options) for spec in specs if spec.key not in changes
+            spec.key: await self._apply_one(spec, specs, who, options)
+            for spec in makers_first(specs)
+            if spec.key not in changes
         }
         return tuple(replace(changes[spec.key], notes=warnings.get(spec.key, ())) for spec in specs)
 

@@ -199,7 +199,7 @@ class ControlPlane:
         )
         self._hosts = HostGroups(self._catalog, self._topology, parts)
         self._effects = EffectPredictor(self._topology, self._seen, self._record, self._hosts)
-        drivers = ObjectDrivers(world.clusters, world.static)
+        drivers = ObjectDrivers(world.clusters, world.static, lambda *node: self.node_engines.if_known(*node))  # noqa: PLW0108 - made later
         self._stack_objects = StackObjects(self._catalog, drivers, world.secrets, self._event_log)
         self._commands = self._new_commands()
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))

@@ -498,6 +498,7 @@ class Record:
     yielded: the generation during which another tool deployed that service, or 0.
     removed_in: the stack's generation during which another tool removed that service, or 0.
     failed: the most recent generations that skep has given up on at some time, oldest first.
+    volume_originals: for each volume of a stack that keeps its old settings, its name and a keyed hash of those.
     """
 
     key: Key
@@ -524,6 +525,7 @@ class Record:
     yielded: int = 0
     removed_in: int = 0
     failed: tuple[int, ...] = ()
+    volume_originals: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -234,6 +234,7 @@ SIDE_RULES = {
     ),
     "DataLeftBehind": Rule(AT_ONCE, "has started without its data", command="skep volume ls", next=""),
     "NotPinned": Rule(NEVER, "is not pinned to its data", command="skep volume ls", next=""),
+    "NotApplied": Rule(NEVER, "a network or volume differs from the stack file", next=""),
     "DriftReturns": Rule(AT_ONCE, "another tool keeps changing it", next="skep keeps undoing the change"),
     "Unrepaired": Rule(NEVER, "it has completed, and was changed outside skep", next=""),
     "ScaledToZero": Rule(NEVER, "another tool has scaled it to 0", next=""),
@@ -329,7 +330,7 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         paused = _problem(facts, "Paused", SIDE_RULES["Paused"], None)
         waits = f"; generation {facts.view.generation} is waiting" if "Paused" in stated else ""
         yield replace(paused, attention=Attention.ON_PURPOSE, cause=paused.cause + waits, error="")
-    for reason in sorted(stated.keys() & {"Orphaned", "NotPinned", "Unrepaired", "ScaledToZero"}):
+    for reason in sorted(stated.keys() & {"Orphaned", "NotApplied", "NotPinned", "Unrepaired", "ScaledToZero"}):
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
     for reason in sorted(stated.keys() & {"DataLeftBehind", "DriftReturns"}):
         yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])

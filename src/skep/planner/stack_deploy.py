@@ -12,7 +12,7 @@ from enum import StrEnum
 from skep.model.dataclass import dataclass
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
-from skep.model.views import KeyView
+from skep.model.views import KeyView, ObjectPlanView
 from skep.planner.messages import DEPLOYED_ELSEWHERE, EventText
 
 DEPLOY_FAILED = "DeployFailed"
@@ -88,6 +88,8 @@ class ClusterFacts:
     object_error: the reason why a network, config or secret is missing. With `needs_deploy`, retries cannot help.
     unmanaged: the full names of services that have the stack's label but no workload.
     is_outrun: the deploy is held because later ones, which the store has lost, have followed it.
+    unapplied: the networks and volumes that keep other settings than the file has.
+    volume_originals: as in `Record`. Unknown during a hold.
     """
 
     hold: str = ""
@@ -95,6 +97,8 @@ class ClusterFacts:
     needs_deploy: bool = False
     unmanaged: tuple[str, ...] = ()
     is_outrun: bool = False
+    unapplied: tuple[ObjectPlanView, ...] = ()
+    volume_originals: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -340,6 +344,8 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
     if orphans := [*_named(plan.services, ServiceState.ORPHANED), *unmanaged]:
         message = f"not in the stack file: {', '.join(orphans)}"
         yield Condition(ConditionType.UNOWNED, True, "Orphaned", message)
+    if unapplied := [f"{one.kind} {one.name}: {one.note}" for one in facts.cluster.unapplied]:
+        yield Condition(ConditionType.DRIFTED, True, "NotApplied", "; ".join(unapplied))
     if removed := _declared_but_removed(facts):
         yield Condition(ConditionType.DRIFTED, True, REMOVED_ELSEWHERE, f"removed outside skep: {', '.join(removed)}")
 

@@ -9,9 +9,11 @@ import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import field, replace
+from graphlib import CycleError, TopologicalSorter
 
 from skep.model.dataclass import dataclass
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.spec import Spec, StackSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService
 from skep.model.stack_objects import VERSION_LABEL, ClusterObject, DataKind, ObjectRef
 from skep.model.views import FieldView, ObjectPlanView
@@ -65,6 +67,24 @@ def declared(contents: StackContents) -> set[ObjectRef]:
     """The objects that a stack defines, by their plain names."""
     networks: set[ObjectRef] = {("network", str(body["Name"])) for body in contents.networks}
     return networks | {(kind, data.name) for kind, data in data_of(contents)}
+
+
+def created(contents: StackContents) -> set[ObjectRef]:
+    """The objects that a stack defines, by their names on the cluster as far as those are known."""
+    networks: set[ObjectRef] = {("network", str(body["Name"])) for body in contents.networks}
+    return networks | {(kind, data.deployed_as or data.name) for kind, data in data_of(contents)}
+
+
+def makers_first(specs: Sequence[Spec]) -> list[Spec]:
+    """Order specs so that an object is created before its use: stacks by their needs, and then the others."""
+    stacks = {one.name: one for one in specs if isinstance(one, StackSpec)}
+    makers = {ref: name for name, one in stacks.items() for ref in declared(one.contents)}
+    needs = {name: sorted({makers[r] for r in external(one.contents) if r in makers}) for name, one in stacks.items()}
+    try:
+        order = list(TopologicalSorter(needs).static_order())
+    except CycleError:  # each stack creates its objects first, and then waits for those of the others
+        order = list(stacks)
+    return [*(stacks[name] for name in order), *(one for one in specs if not isinstance(one, StackSpec))]
 
 
 def external(contents: StackContents) -> set[ObjectRef]:

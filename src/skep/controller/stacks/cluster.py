@@ -8,9 +8,10 @@ from skep.controller.engines import StaticClusters
 from skep.controller.reconciler import backup_hold
 from skep.controller.repository import RecordRepository, SpecCatalog
 from skep.controller.rounds import Round
+from skep.controller.stacks.changed_volumes import ChangedVolumes, earlier_settings
 from skep.controller.stacks.history import current_deploy, stack_of
 from skep.controller.stacks.object_drivers import ObjectDrivers
-from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
+from skep.controller.stacks.objects import Ensured, StackObjects, contents_of, take_inventory
 from skep.controller.stacks.resync import ClusterListing
 from skep.controller.workloads import CONTAINERS
 from skep.model.engine import Service
@@ -63,15 +64,28 @@ class StackClusters:
                 raise NotReadyError(why)
             if not current_deploy(document).succeeded and await self._has_newer_service(document, cluster):
                 return ClusterFacts(backup_hold(document.key), is_outrun=True)
-            problems = () if is_left_alone else await self.objects.ensure(stack_of(document.spec), cluster)
+            ensured, volumes = Ensured(), ChangedVolumes(originals=record.volume_originals)
+            if not is_left_alone:
+                is_deploying = not current_deploy(document).succeeded
+                ensured = await self.objects.ensure(stack_of(document.spec), cluster, is_deploying=is_deploying)
+                volumes = await self._changed_volumes(document, cluster, record)
             unmanaged = await self.unmanaged(document, cluster)
         except (NotReadyError, UnavailableError) as error:
             return ClusterFacts(hold="" if document.removed else str(error))
         return ClusterFacts(
-            object_error="; ".join(problem.message for problem in problems),
-            needs_deploy=any(problem.needs_deploy for problem in problems),
+            object_error="; ".join(problem.message for problem in ensured.problems),
+            needs_deploy=any(problem.needs_deploy for problem in ensured.problems),
             unmanaged=tuple(sorted(service.name for service in unmanaged)),
+            unapplied=(*ensured.differing, *volumes.plans),
+            volume_originals=volumes.originals,
         )
+
+    async def _changed_volumes(self, document: SpecDocument, cluster: str, record: Record) -> ChangedVolumes:
+        spec, earlier = stack_of(document.spec), {}
+        if not current_deploy(document).succeeded:
+            earlier = earlier_settings(document.history[1:], await self._labelled(spec.name, cluster))
+        async with self.objects.driver(cluster, spec.name) as driver:
+            return await self.objects.changed_volumes(spec, driver, earlier, record.volume_originals)
 
     async def is_unchanged(self, document: SpecDocument, cluster: str, facts: ClusterFacts, round: Round) -> bool:
         """Whether `prepare` would do nothing and return `facts` again, judging by the round's shared listing."""

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from skep.controller.kept_volumes import describe_kept
-from skep.model.engine import Container
+from skep.model.engine import Container, Volume
 from skep.model.json import JsonObject, object_at
 from skep.model.stack import NAMESPACE_LABEL
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
@@ -43,6 +43,9 @@ class EngineObjects:
 
     async def containers(self) -> Sequence[Container]:
         return await self._engine.containers({})
+
+    async def volumes(self, *, all_nodes: bool) -> tuple[Mapping[str, Sequence[Volume]], bool]:
+        return {"": await self._engine.volumes({})}, True
 
     async def kept_volumes(self) -> Sequence[str]:
         return await describe_kept(self._engine, self._stack)

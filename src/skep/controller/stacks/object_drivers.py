@@ -1,32 +1,48 @@
 """Selects the `ObjectDriver` for a cluster, and implements it for Swarms."""
 
+import asyncio
 from collections import defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import get_args
 
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.engines import StaticClusters
 from skep.controller.stacks.engine_objects import EngineObjects
-from skep.model.engine import ClusterKind, Container
-from skep.model.errors import NotReadyError
+from skep.model.engine import ClusterKind, Container, Node, Volume
+from skep.model.errors import NotReadyError, SkepError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
 from skep.planner.container_spec import stack_refusal
 from skep.planner.stack_objects import references
 from skep.ports import Engine, ObjectDriver
 
+NODE_S = 15.0
+"""Time allowed for a node to list its volumes. That may include an SSH login."""
+
+
+async def _no_engine(cluster: str, node: Node) -> None:
+    return None
+
 
 class ObjectDrivers:
     """Provides the driver for each kind of cluster."""
 
-    def __init__(self, clusters: ClusterRegistry, static: StaticClusters) -> None:
-        self._clusters, self._static = clusters, static
+    def __init__(
+        self,
+        clusters: ClusterRegistry,
+        static: StaticClusters,
+        engine_of: Callable[[str, Node], Awaitable[Engine | None]] = _no_engine,
+    ) -> None:
+        """`engine_of` finds the engine of a cluster's node, if it has an endpoint."""
+        self._clusters, self._static, self._engine_of = clusters, static, engine_of
 
     async def of(self, cluster: str, stack: str) -> ObjectDriver:
         """Raises NotReadyError if the cluster is unreachable or not formed yet."""
         sight = await self._static.sight(cluster) if self._static.has(cluster) else None
         if sight is None or sight.kind not in (ClusterKind.ENGINE, ClusterKind.CLASSIC):
-            return SwarmObjects(await self._clusters.manager(cluster))
+            return SwarmObjects(await self._clusters.manager(cluster), partial(self._engine_of, cluster))
         engine = sight.engines[0]
         if (refusal := stack_refusal(sight.engines)) or not engine.answers:
             raise NotReadyError(f"cluster {cluster}: {refusal or engine.error}")
@@ -40,8 +56,8 @@ class ObjectDrivers:
 class SwarmObjects:
     """Implements ports.ObjectDriver through a Swarm manager."""
 
-    def __init__(self, manager: Engine) -> None:
-        self._manager = manager
+    def __init__(self, manager: Engine, engine_of: Callable[[Node], Awaitable[Engine | None]]) -> None:
+        self._manager, self._engine_of = manager, engine_of
 
     async def objects(self) -> Sequence[ClusterObject]:
         """The manager's local networks come first, so that a Swarm network with the same name overrides them."""
@@ -60,6 +76,21 @@ class SwarmObjects:
 
     async def containers(self) -> Sequence[Container]:
         return await self._manager.containers({})
+
+    async def volumes(self, *, all_nodes: bool) -> tuple[Mapping[str, Sequence[Volume]], bool]:
+        """A manager lists only its own volumes, so each node's engine is asked."""
+        own, nodes = (await self._manager.info()).node_id, await self._manager.nodes()
+
+        async def ask(node: Node) -> Sequence[Volume] | None:
+            with suppress(SkepError, TimeoutError):
+                async with asyncio.timeout(NODE_S):
+                    engine = self._manager if node.id == own else await self._engine_of(node) if all_nodes else None
+                    return await engine.volumes({}) if engine else None
+            return None
+
+        answers = list(zip(nodes, await asyncio.gather(*map(ask, nodes)), strict=True))
+        by_node = {node.hostname or node.id: volumes for node, volumes in answers if volumes is not None}
+        return by_node, len(by_node) == len(nodes)
 
     async def kept_volumes(self) -> Sequence[str]:
         """A Swarm deletes a task's anonymous volumes with its container."""

@@ -11,7 +11,9 @@ from dataclasses import replace
 from weakref import WeakValueDictionary
 
 from skep.controller.repository import EventLog, SpecCatalog
+from skep.controller.stacks.changed_volumes import ChangedVolumes, changed_volumes
 from skep.controller.stacks.object_drivers import ObjectDrivers
+from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
     NotFoundError,
@@ -22,23 +24,29 @@ from skep.model.errors import (
     UnavailableError,
 )
 from skep.model.json import JsonObject
-from skep.model.spec import Key, Kind, StackSpec
+from skep.model.spec import Key, Kind, Pairs, StackSpec
 from skep.model.stack import StackContents, StackData
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind, ObjectProblem, ObjectRef
 from skep.model.state import Revision
+from skep.model.views import ObjectPlanView
+from skep.planner.container_spec import BUILTIN_NETWORKS
 from skep.planner.stack_objects import (
     Inventory,
     candidates,
+    created,
     data_of,
     digest_of,
     drivers_of,
+    external,
     foreign_network,
     labels_of,
     leftovers,
+    network_change,
     new_name,
     owned,
     stored_versions,
 )
+from skep.planner.volume_settings import Settings
 from skep.ports import ObjectDriver, Secrets
 from skep.specs.hidden_values import HiddenValues, values_of_object
 from skep.store.documents import readable, spec_of
@@ -53,6 +61,14 @@ def contents_of(history: Sequence[Revision]) -> list[StackContents]:
 async def take_inventory(driver: ObjectDriver, stack: str, *, users: bool = True) -> Inventory:
     """List a cluster's objects, and optionally their users."""
     return Inventory(stack, {one.ref: one for one in await driver.objects()}, await driver.users() if users else {})
+
+
+@dataclass(frozen=True, slots=True)
+class Ensured:
+    """The objects that are unusable, and the networks that keep other settings than the stack gives them."""
+
+    problems: tuple[ObjectProblem, ...] = ()
+    differing: tuple[ObjectPlanView, ...] = ()
 
 
 class StackObjects:
@@ -134,13 +150,13 @@ class StackObjects:
         with suppress(SkepError):
             async with self.driver(cluster, spec.name) as driver:
                 now = await take_inventory(driver, spec.name, users=False)
-                created = [one for one in owned(now, [spec.contents]) if one.ref not in before.objects]
-                await self._remove(spec.key, driver, now, created)
+                new = [one for one in owned(now, [spec.contents]) if one.ref not in before.objects]
+                await self._remove(spec.key, driver, now, new)
 
     # --- Reconciles
 
-    async def ensure(self, spec: StackSpec, cluster: str) -> tuple[ObjectProblem, ...]:
-        """Create the missing objects of a stored spec, and update labels. Returns the objects that are unusable."""
+    async def ensure(self, spec: StackSpec, cluster: str, *, is_deploying: bool) -> Ensured:
+        """Create the missing objects of a stored spec, and update labels. A deploy also needs the external ones."""
         held = dict(self._held.get(spec.key, {}))
         async with self.driver(cluster, spec.name) as driver:
             inventory = await take_inventory(driver, spec.name, users=False)
@@ -157,7 +173,27 @@ class StackObjects:
         done = {(kind, data.deployed_as) for kind, data in data_of(spec.contents)}
         for ref in (held.keys() & done) - {(problem.kind, problem.name) for problem in problems}:
             self._held.get(spec.key, {}).pop(ref, None)
-        return tuple(problems)
+        problems += await self._missing_external(spec, cluster, inventory) if is_deploying else []
+        networks = (network_change(driver.network_body(body), inventory) for body in spec.contents.networks)
+        return Ensured(tuple(problems), tuple(one for one in networks if one.change == "differs"))
+
+    async def _missing_external(self, spec: StackSpec, cluster: str, inventory: Inventory) -> list[ObjectProblem]:
+        """Raises NotReadyError if another stack is about to create one, as happens within a single apply."""
+        ids = {(one.kind, one.id) for one in inventory.objects.values()}
+        built_in = {("network", name) for name in BUILTIN_NETWORKS}
+        missing = sorted(external(spec.contents) - inventory.objects.keys() - ids - built_in)
+        for other in await self._catalog.list(Kind.STACK) if missing else ():
+            maker = None if other.removed or other.fault else spec_of(other.spec)
+            if isinstance(maker, StackSpec) and maker.cluster in ("", cluster):
+                for kind, name in (ref for ref in missing if ref in created(maker.contents)):
+                    raise NotReadyError(f"waiting for stack {maker.name} to create {kind} {name}")
+        return [ObjectProblem(kind, name, f"external {kind} {name} does not exist") for kind, name in missing]
+
+    async def changed_volumes(
+        self, spec: StackSpec, driver: ObjectDriver, earlier: dict[str, Settings], originals: Pairs
+    ) -> ChangedVolumes:
+        """The volumes that keep other settings than the stack gives them."""
+        return await changed_volumes(driver, self._secrets, spec.contents, earlier, originals)
 
     async def _create_missing(
         self, spec: StackSpec, driver: ObjectDriver, inventory: Inventory, contents: Mapping[ObjectRef, bytes]

@@ -132,6 +132,9 @@ class StackReconciler:
         if not (record.made_in or check.facts.hold or document.removed):
             record = replace(record, made_in=check.cluster, made_static=self._clusters.is_static(check.cluster))
             await self._records.write(record)
+        if not check.facts.hold and check.facts.volume_originals != record.volume_originals:
+            record = replace(record, volume_originals=check.facts.volume_originals)
+            await self._records.write(record)
         facts = await self._facts(document, record, check.cluster, check.facts)
         if document.removed and not (facts.services or facts.cluster.hold or (facts.prune and facts.cluster.unmanaged)):
             if not (hold := await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)):

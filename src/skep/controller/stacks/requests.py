@@ -8,6 +8,7 @@ from skep.controller.repository import SpecCatalog, require_generation, with_rev
 from skep.controller.revisions import fields
 from skep.controller.stack_services import is_taken_over
 from skep.controller.stacks.admission import stack_faults
+from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.history import current_deploy, restored, rollback_target, stack_of, summary
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
@@ -172,7 +173,15 @@ class StackRequests:
         revision = Revision(before.generation + 1 if before else 1, "", 0.0, to_json(survey.spec))
         history = before.history if before and not is_new else await self.catalog.extended_history(before, revision)
         others = await self.objects.other_revisions(survey.spec.key)
-        return tuple(object_plans(survey, services, contents_of(history), others))
+        return (*object_plans(survey, services, contents_of(history), others), *await self._volume_plans(survey))
+
+    async def _volume_plans(self, survey: Survey) -> tuple[ObjectPlanView, ...]:
+        if survey.driver is None or survey.unreachable:
+            return ()
+        running = (survey.services[one.name] for one in survey.workloads if one.name in survey.services)
+        earlier = earlier_settings(survey.before.history if survey.before else (), running)
+        originals = (await self.services.record(survey.spec.key)).volume_originals
+        return (await self.objects.changed_volumes(survey.spec, survey.driver, earlier, originals)).plans
 
 
 def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOptions) -> StackSpec | None:

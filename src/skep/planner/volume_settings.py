@@ -1,0 +1,59 @@
+"""Compares the `driver` and `driver_opts` of a stack's volumes with those of existing ones, which never change."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from skep.model.dataclass import dataclass
+from skep.model.engine import Volume
+from skep.model.json import JsonObject, list_at, object_at, value_at
+from skep.model.spec import Pairs
+from skep.model.stack import NAMESPACE_LABEL
+from skep.model.views import FieldView, ObjectPlanView
+
+_REMEDY = "To apply this, give the volume another name and copy any data"
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """The part of a volume that is fixed at its creation."""
+
+    driver: str = "local"
+    options: Pairs = ()
+
+
+def _settings(driver: str, options: Mapping[str, object]) -> Settings:
+    return Settings(driver.removesuffix(":latest") or "local", tuple(sorted((k, str(v)) for k, v in options.items())))
+
+
+def declared_volumes(services: Iterable[JsonObject]) -> dict[str, Settings]:
+    """The named volumes of service specs. An external one lacks the stack's label, and is left out."""
+    found = {}
+    for mount in (one for spec in services for one in list_at(spec, "TaskTemplate", "ContainerSpec", "Mounts")):
+        if value_at(mount, "VolumeOptions", "Labels", NAMESPACE_LABEL) and (name := value_at(mount, "Source")):
+            driver = object_at(mount, "VolumeOptions", "DriverConfig")
+            found[str(name)] = _settings(str(driver.get("Name") or ""), object_at(driver, "Options"))
+    return found
+
+
+def volume_change(name: str, wanted: Settings, copies: Mapping[str, Volume], *, unsure: bool) -> ObjectPlanView | None:
+    """The difference of a volume, if any. `copies` go by node. `unsure`: an older copy may be on another node."""
+    differing = {node: fields for node, one in sorted(copies.items()) if (fields := tuple(_differences(one, wanted)))}
+    if differing:
+        places = f" on {', '.join(differing)}" if any(differing) else ""
+        note = f"Docker cannot change a volume, so it keeps its old driver and driver_opts{places}. {_REMEDY}"
+        return ObjectPlanView("volume", name, "differs", name, next(iter(differing.values())), note)
+    if unsure:
+        note = "Docker cannot change a volume, so it keeps its old driver and driver_opts on each node that has it"
+        return ObjectPlanView("volume", name, "differs", name, (), f"{note}, and skep cannot ask them all. {_REMEDY}")
+    return None
+
+
+def _differences(volume: Volume, wanted: Settings) -> Iterator[FieldView]:
+    """Options may hold a password. A plugin's volume shows them only on the node that created it."""
+    live = _settings(volume.driver, volume.options)
+    if live.driver != wanted.driver:
+        yield FieldView("driver", "changed", live.driver, wanted.driver)
+    old, new = dict(live.options), dict(wanted.options)
+    for name in sorted({*old, *new}) if old or live.driver == "local" else ():
+        if old.get(name) != new.get(name):
+            change = "added" if name not in old else "removed" if name not in new else "changed"
+            yield FieldView(f"driver_opts.{name}", change, secret=True)
