@@ -140,10 +140,12 @@ async def _serve_alone(
         await daemon.ready.wait()
         beside = [
             group.create_task(collect_while_busy(), name="garbage"),
-            group.create_task(_stop_when_displaced(store, stop), name="state directory"),
+            group.create_task(_watch_store(store, stop), name="state directory"),
         ]
         web, revocations = _web_server(settings), Revocations(store)
-        api = RevocationGuard(create_api(daemon, web, revocations=revocations), revocations)
+        api = RevocationGuard(
+            create_api(daemon, web, revocations=revocations, store_failure=lambda: store.write_failure), revocations
+        )
         await _serve_api(settings, api, web, certificates, stop)
         for task in (core, *beside):
             task.cancel()
@@ -183,10 +185,15 @@ async def _serve_shared(
             task.cancel()
 
 
-async def _stop_when_displaced(store: SqliteStore, stop: asyncio.Event) -> None:
-    """Stops if the state directory disappears: writes would be lost, and a second server could start there."""
-    while not (why := store.displaced()):  # noqa: ASYNC110 - no event signals an unlinked file
+async def _watch_store(store: SqliteStore, stop: asyncio.Event) -> None:
+    """Stops if the state directory disappears: writes would be lost, and a second server could start there.
+
+    After a failed write, it also finds out when the disk has room again.
+    """
+    while not (why := store.displaced()):  # no event signals an unlinked file
         await asyncio.sleep(DISPLACED_LOOK_S)
+        if store.write_failure:
+            await store.retry_writing()
     log.error(why)
     await asyncio.sleep(DISPLACED_LOOK_S)  # let the removal or replacement finish
     stop.set()

@@ -181,6 +181,12 @@ async def test_a_full_disk_is_unavailable_and_the_store_goes_on_after_it(store: 
         for number in range(20):
             await store.put(f"big/{number}", os.urandom(65536))
     assert isinstance(info.value.__cause__, apsw.Error)
+    with file_size_max(1):
+        await store.delete("absent")
+        await store.retry_writing()
+    assert store.write_failure.startswith(f"cannot write to the store {path}")
+    await store.retry_writing()
+    assert not store.write_failure
     await store.put("a", b"after")
     found = await store.get("a")
     assert found is not None

@@ -2,6 +2,7 @@
 
 # Most routers are imported on first use, which shortens the server's start.
 # ruff: noqa: PLC0415
+from collections.abc import Callable
 from typing import Any
 
 from fastapi import APIRouter, Depends, FastAPI, Request, Response
@@ -32,7 +33,7 @@ from skep.user_text import decode
 # --- Health
 
 
-def health_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIRouter:
+def health_router(front: ControlPlaneApi, leadership: Leadership | None, store_failure: Callable[[], str]) -> APIRouter:
     """GET /healthz and /readyz."""
     router = APIRouter(tags=["health"], default_response_class=PlainTextResponse)
 
@@ -43,11 +44,13 @@ def health_router(front: ControlPlaneApi, leadership: Leadership | None) -> APIR
 
     @router.get("/readyz", operation_id="readyz", responses={**COMMON_ERRORS, 200: {"content": PLAIN_TEXT}})
     async def readyz() -> str:
-        """Returns 200 if this server is the active controller, otherwise 503."""
+        """Returns 200 if this server is the active controller and can write to its store, otherwise 503."""
         if leadership and (view := leadership.view()).role != "leader":
             raise NotReadyError(f"this server is a follower, and {view.leader or 'no server'} leads")
         if not front.is_ready():
             raise NotReadyError("this server is not the active controller: it is starting, stopping or was replaced")
+        if failure := store_failure():
+            raise NotReadyError(failure)
         return "ready\n"
 
     return router
@@ -185,6 +188,7 @@ def create_api(
     web: WebServer | None = None,
     leadership: Leadership | None = None,
     revocations: Revocations | None = None,
+    store_failure: Callable[[], str] = str,
 ) -> FastAPI:
     """Build the application. The listener must put the client's identity into the scope's state as `peer`."""
     app = Application(
@@ -199,7 +203,7 @@ def create_api(
     app.add_middleware(BodyLimit)
     install(app)
     routers = _Routers(app, front, web, leadership, revocations)
-    app.include_lazily("", lambda: [health_router(front, leadership)])
+    app.include_lazily("", lambda: [health_router(front, leadership, store_failure)])
     app.include_lazily("/submit", lambda: [_submit_router(front, routers.parser)])
     app.include_lazily("/status", lambda: [_reference_status_router(front, is_new_term=leadership is not None)])
     app.include_lazily("/metrics", routers.metrics)

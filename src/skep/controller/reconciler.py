@@ -29,7 +29,7 @@ from skep.controller.repository import Author, EventLog, RecordRepository, SpecC
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
 from skep.logs import log
 from skep.model.dataclass import dataclass
-from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError
+from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError, UnavailableError
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
@@ -381,7 +381,12 @@ class Reconciler:
             plan = replace(plan, actions=kept, notes=(Note(NoteKind.HELD, detail=desired.hold),))
         ledger, begun = ledgers.begin(settled.ledger, plan.actions, desired, self._new_request_id, self._clock.wall_s())
         updated = self._updated_record(record, desired, observed, plan, ledger)
-        await self._records.write(updated)
+        try:
+            await self._records.write(updated)
+        except UnavailableError:  # nothing can be repaired, but status must not go on counting lost members
+            self._last_inputs.pop(key, None)
+            self._seen[key] = self._last_reconcile(resolved, state, plan)
+            raise
         for one in events_between(record, updated, numbered=desired.numbered, now_s=self._clock.monotonic_s()):
             is_scaled_up = one.reason == "Unavailable" and updated.observed_generation != record.observed_generation
             self._event_log.report(key, one.reason, one.message, is_expected=is_scaled_up)
@@ -389,16 +394,7 @@ class Reconciler:
             return ReconcileResult(recheck_after_s=0.0)  # freed during this reconcile: start nothing
         self._actions.settled(key, outcomes)
         _log_hold(self._seen.get(key), desired, resolved.refusal)
-        self._seen[key] = LastReconcile(
-            desired,
-            observed,
-            plan,
-            resolved.actuator,
-            resolved.cluster,
-            self._clock.monotonic_s(),
-            differs_from_backup=state.differs_from_backup,
-            discard_canary=resolved.discard_canary,
-        )
+        self._seen[key] = self._last_reconcile(resolved, state, plan)
         self._last_inputs[key] = _LastInputs(resolved.desired, state.listed, updated)
         _log_counts(desired, observed, settled.ledger, plan)
         self._announce(key, plan, ledger)
@@ -407,6 +403,18 @@ class Reconciler:
             self._start(resolved, by_id.get(entry.member) or Member(entry.member), entry)
         await self._event_log.flush()
         return ReconcileResult(_sooner(plan.recheck_after_s, resolved.poll_s))
+
+    def _last_reconcile(self, resolved: Resolved, state: _PlanInput, plan: Plan) -> LastReconcile:
+        return LastReconcile(
+            state.desired,
+            state.observed,
+            plan,
+            resolved.actuator,
+            resolved.cluster,
+            self._clock.monotonic_s(),
+            differs_from_backup=state.differs_from_backup,
+            discard_canary=resolved.discard_canary,
+        )
 
     def _is_idle(self, resolved: Resolved, before: _ActionSnapshot, listed: Observed) -> bool:
         """Whether planning can be skipped: nothing is pending, and the inputs of the last plan are unchanged."""

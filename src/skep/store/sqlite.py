@@ -12,6 +12,7 @@ from typing import TypeVar
 
 import apsw
 
+from skep.logs import log
 from skep.model.errors import RefusedError, SkepError, UnavailableError
 from skep.ports import Versioned
 from skep.store.memory import Mirror, check_term, check_version
@@ -80,6 +81,8 @@ class SqliteStore:
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="store")
         self._waiting: deque[_Write] = deque()
         self._closed = False
+        self.write_failure = ""
+        """The error of the last write, if the disk refused it."""
         try:
             with _disk_errors(path):
                 self._connection = self._executor.submit(_open, path).result()
@@ -129,6 +132,16 @@ class SqliteStore:
             return ""
         return f"the state directory {self._path.parent} was {'replaced' if now else 'removed'} while skep was running"
 
+    async def retry_writing(self) -> None:
+        """Update `write_failure` with a write that changes nothing."""
+
+        def work(connection: apsw.Connection) -> int:
+            connection.execute(f"PRAGMA user_version = {_number(connection, 'PRAGMA user_version')}")
+            return 0
+
+        with suppress(UnavailableError):
+            await self._write(_Write(work))
+
     async def recreate_file(self) -> bool:
         """Recreate the removed file from the open database. Returns False if another file has its path."""
 
@@ -160,8 +173,19 @@ class SqliteStore:
             with suppress(ValueError):  # drop the write, unless it has already started
                 self._waiting.remove(write)
             raise
+        if isinstance(write.error, apsw.Error | OSError):
+            self._note_failure(f"cannot write to the store {self._path}: {write.error}")
+        elif write.error is None and (write.key is None or write.value is not None):  # a delete may write nothing
+            self._note_failure("")
         with _disk_errors(self._path):
             return write.answer()
+
+    def _note_failure(self, failure: str) -> None:
+        if failure and not self.write_failure:
+            log.error("the store cannot be written, so skep repairs and changes nothing", error=failure)
+        elif self.write_failure and not failure:
+            log.info("the store can be written again")
+        self.write_failure = failure
 
     def _commit_waiting(self) -> None:
         """Commit all queued writes in one transaction. If that fails, retry each alone to isolate the failure."""
