@@ -333,6 +333,12 @@ def test_lists_and_descriptions(shell: Shell) -> None:
     assert shell.skep("status").out.splitlines()[3].split()[:2] == ["shop", "stack"]
 
 
+def test_replicas_that_skep_cannot_list_are_not_called_none(shell: Shell) -> None:
+    done = shell.skep("stack", "ps", "shop", "db")
+    assert "no replica of shop_db is known: " in done.err
+    assert done.out.startswith("No replicas are known.")
+
+
 def test_logs_of_services_are_merged_by_time(shell: Shell, front: StackFront) -> None:
     web, db = front.containers.add("shop_web.1"), front.containers.add("shop_db.1")
     for at_s, container in enumerate((web, db, web)):

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from skep.controller.ownership import PREFIX, ROUND_S, keeper_of, kept_name
-from skep.model.errors import RejectedError
+from skep.model.errors import RejectedError, UnavailableError
 from skep.model.state import Desired, Member, Observed
 from skep.store.documents import encode
 from tests.controller.lab import IMAGE, WEB, Lab, creation, document_of, nobody, on
@@ -154,3 +154,13 @@ async def test_asked_to_adopt_it_takes_over_as_they_run_those_that_nobody_keeps(
     resolved = await lab.resolve(uid="u2", adopt=True)
     seen = await resolved.actuator.observe(resolved.desired)
     assert told(seen.members) == [(slot, True, resolved.desired.fingerprint) for slot in ("1", "2")]
+
+
+@on("alpha")
+async def test_an_orphan_that_cannot_be_compared_is_not_taken_for_outdated(lab: Lab) -> None:
+    await made(lab, "1")
+    lab.ask(nothing)
+    resolved = await lab.resolve(uid="u2")
+    lab.refuse["image"] = UnavailableError("the engine answered 500")
+    with pytest.raises(UnavailableError):
+        await resolved.actuator.observe(resolved.desired)

@@ -7,11 +7,13 @@ from typing import Any
 import pytest
 
 from skep.controller.backend import Resolved
+from skep.controller.group_images import PATIENCE_S
 from skep.controller.services import NODES_WAIT_S, ServiceBackend
 from skep.model.engine import Image
 from skep.model.images import alias
 from skep.model.state import ConditionType
 from tests.fakes.host import Host
+from tests.fakes.instances import SimInstances
 from tests.sim.container_farm import HOUR_S, Farm, farmed
 from tests.sim.controller import Simulation, managers, simulation, workers, workload
 from tests.sim.loop import run
@@ -192,6 +194,26 @@ def test_resolving_right_after_a_rebuild_releases_the_new_build(copy_s: float) -
         await release_a_rebuild(sim, copy_s)
         assert running(sim) == [FIRST] * 2
         assert "No such image" not in "".join(sim.world.kernel.history)
+
+    scenario(body)
+
+
+def test_resolving_waits_for_healthy_machines_that_are_slow_to_list_their_images(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def body(sim: Simulation) -> None:
+        async def slowly(*arguments: Any) -> Any:
+            await sim.clock.sleep(PATIENCE_S + 1 if sim.clock.monotonic_s() < slow_until_s else 0)
+            return await original(*arguments)
+
+        await sim.apply(managers(1), workers(1), workload("web", 2, "web:1"))
+        await sim.converged(120)
+        original, slow_until_s = SimInstances.outdated_images, sim.clock.monotonic_s() + 8
+        monkeypatch.setattr(SimInstances, "outdated_images", slowly)
+        sim.world.host_images["web:1"] = FIRST
+        await asked_again(sim, 2)
+        await sim.converged(300)
+        assert running(sim) == [FIRST] * 2
 
     scenario(body)
 

@@ -53,17 +53,26 @@ def ps(client: Client, name: str, selected: tuple[str, ...], quiet: bool, no_tru
       skep stack ps shop
       skep stack ps shop web db
     """
-    found = [
-        {"service": service["name"], **replica}
-        for service in client.get(_path(name, "services", selected))
-        for replica in service["replicas"]
-    ]
+    listed = client.get(_path(name, "services", selected))
+    found = [{"service": service["name"], **replica} for service in listed for replica in service["replicas"]]
+    unknown = [one for one in listed if one["desired"] and not one["replicas"] and one["state"] != "completed"]
+    if unknown:
+        state = tables.state_of(client.get(path_of("stack", name)))
+        for one in unknown:
+            why = one["detail"] or state.detail or f"the stack is {state.word}"
+            sys.stderr.write(f"skep: warning: no replica of {plain(one['name'])} is known: {plain(why)}\n")
     if quiet:
         say(*(plain(one["id"]) for one in found if one["id"]))
         return
     table = stack_tables.replicas(found, no_trunc)
     lines = table.lines() if no_trunc else show_whole(table)
-    emit(found, form, lambda: lines if found else [f"No replicas. See `skep stack services {name}`."])
+    emit(
+        found,
+        form,
+        lambda: (
+            lines if found else [f"No replicas{' are known' if unknown else ''}. See `skep stack services {name}`."]
+        ),
+    )
 
 
 def describe(client: Client, name: str, form: str) -> None:

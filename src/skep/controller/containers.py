@@ -219,7 +219,7 @@ class ContainerActuator:
         try:
             image = await engine.image(name)
             made = await engine.container_origin(found.container.id) if can(engine, InspectsContainers) else None
-        except SkepError:
+        except NotFoundError:  # any other error fails the reconcile, or a matching container would be replaced
             return ""
         if made is None:
             return ""

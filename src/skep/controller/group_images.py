@@ -34,22 +34,29 @@ class GroupImages:
     ) -> None:
         self._catalog, self._topology, self._plugins, self._record = catalog, topology, plugins, record
 
-    async def is_outdated(self, group: GroupSpec, image: str, leaving: Collection[str]) -> bool:
-        """Whether a machine lacks this host's current build. Unreachable and `leaving` machines do not count."""
+    async def is_outdated(
+        self, group: GroupSpec, image: str, leaving: Collection[str], healthy: Collection[str]
+    ) -> bool:
+        """Whether a machine may lack this host's current build.
+
+        `leaving` machines do not count. A machine that does not respond counts if it was `healthy` when last seen.
+        """
         if (copier := self._copier(group)) is None:
             return False
 
         async def lacks(machine: str) -> bool:
-            with suppress(SkepError, TimeoutError):
+            try:
                 async with asyncio.timeout(PATIENCE_S):
                     return bool(await copier.outdated_images(machine, [image]))
-            return False
+            except (SkepError, TimeoutError):
+                return machine in healthy
 
-        with suppress(SkepError):
+        try:
             listed = await self._plugins.instance(group.instance.plugin).describe({GROUP_TAG: group.id})
-            staying = [one.id for one in listed if one.life is Life.RUNNING and one.id not in leaving]
-            return any(await asyncio.gather(*map(lacks, staying)))
-        return False
+        except SkepError:
+            return bool(healthy)
+        staying = [one.id for one in listed if one.life is Life.RUNNING and one.id not in leaving]
+        return any(await asyncio.gather(*map(lacks, staying)))
 
     async def pinned_builds(self, group: GroupSpec) -> list[str]:
         """The IDs to which workloads have pinned the group's `Images`, for their current and settled revisions."""

@@ -98,7 +98,8 @@ class GroupReadiness:
         drifts = {f"image {listed}" for listed in spec.images if same_image(listed, image)}
         is_noticed = seen is None or any(drifts.intersection(member.drift) for member in seen.observed.members)
         leaving = {e.member for e in standing.record.ledger.entries if e.kind in (ActionKind.DRAIN, ActionKind.DESTROY)}
-        lacks = (pins or is_noticed) and await self._images.is_outdated(spec, image, leaving)
+        healthy = {member.id for member in seen.observed.members if member.healthy} if seen and pins else set()
+        lacks = (pins or is_noticed) and await self._images.is_outdated(spec, image, leaving, healthy)
         if lacks and not is_noticed:
             self._wake(document.key)
         return lacks

@@ -13,6 +13,7 @@ from weakref import WeakValueDictionary
 from skep.controller.repository import EventLog, SpecCatalog
 from skep.controller.stacks.changed_volumes import ChangedVolumes, changed_volumes
 from skep.controller.stacks.object_drivers import ObjectDrivers
+from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
@@ -147,11 +148,13 @@ class StackObjects:
         self._held[spec.key] = {ref: value for ref, value in self._held.get(spec.key, {}).items() if ref in needed}
 
     async def _discard(self, spec: StackSpec, cluster: str, before: Inventory) -> None:
-        with suppress(SkepError):
+        try:
             async with self.driver(cluster, spec.name) as driver:
                 now = await take_inventory(driver, spec.name, users=False)
                 new = [one for one in owned(now, [spec.contents]) if one.ref not in before.objects]
                 await self._remove(spec.key, driver, now, new)
+        except SkepError as error:
+            log.warning("could not remove the objects of a refused deploy", key=str(spec.key), error=str(error))
 
     # --- Reconciles
 

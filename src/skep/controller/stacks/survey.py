@@ -13,6 +13,7 @@ from skep.controller.stacks.history import stack_of
 from skep.controller.stacks.objects import StackObjects, contents_of, take_inventory
 from skep.controller.stacks.workloads import workloads_of
 from skep.controller.workloads import CONTAINERS
+from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, SkepError, UnavailableError
@@ -188,7 +189,10 @@ class Surveyor:
         try:
             async with asyncio.timeout(LIST_S):
                 services = await (await self.clusters.manager(cluster)).services({"label": [NAMESPACE_LABEL]})
-        except (SkepError, TimeoutError):
+        except NotReadyError:
+            return []  # it is no Swarm, or status reports it as unreachable
+        except (SkepError, TimeoutError) as error:
+            log.warning("could not list the unmanaged stacks", cluster=cluster, error=str(error) or "no response")
             return []
         counts = Counter(service.labels[NAMESPACE_LABEL] for service in services)
         return [UnmanagedStackView(name, cluster, count) for name, count in sorted(counts.items())]
