@@ -180,6 +180,7 @@ missing_vm_packages() {
 missing_test_servers() {
   has sshd || echo openssh-server
   has etcd || echo etcd-server
+  compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || echo postgresql
 }
 
 # without_services COMMAND…: runs the command with a policy-rc.d that keeps new services from starting.

@@ -26,6 +26,7 @@ LONGEST_FIRST = (
     "tests/e2e/test_image.py",
     "tests/e2e/test_vagrant.py",
     "tests/e2e/test_cloud.py",
+    "tests/e2e/test_data_stays.py",
     "tests/e2e/test_remote.py",
 )
 """A long group that is begun when the other workers have ended is waited for."""

@@ -18,6 +18,7 @@ from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, changes, fields, revision_to, sized_like
 from skep.controller.stacks.history import retried, rotated_objects
+from skep.controller.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
@@ -68,6 +69,11 @@ class _Update:
     outside: Revision | None = None
 
 
+def _data_requests(specs: Sequence[Spec], surveys: Mapping[Key, "Survey"]) -> list[DataRequest]:
+    workloads = [DataRequest(spec.key, [spec]) for spec in specs if isinstance(spec, WorkloadSpec)]
+    return workloads + [DataRequest(key, survey.workloads, survey.pruned()) for key, survey in surveys.items()]
+
+
 class Commands:
     """Carries out users' commands, and calls `wake` for each changed key.
 
@@ -92,11 +98,12 @@ class Commands:
         predictor: EffectPredictor,
         hosts: HostGroups,
         stacks: Callable[[], "StackRequests"] = _no_stacks,
+        volumes: VolumeChecks | None = None,
     ) -> None:
         self._catalog, self._topology, self._validator, self._safety = catalog, topology, validator, safety
         self._event_log, self._clock, self._uid, self._wake = event_log, clock, uid, wake
         self._awaits_apply, self._conflicts, self._predictor = awaits_apply, conflicts, predictor
-        self._stacks, self._hosts = stacks, hosts
+        self._stacks, self._hosts, self._volumes = stacks, hosts, volumes
 
     async def read(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[ParsedSpec, ...]:
         """Parse and validate the files, and check them against existing objects.
@@ -121,6 +128,11 @@ class Commands:
                     surveys[one.spec.key] = await self._stacks().admit(one.spec, specs, adopt=options.adopt)
                 except InvalidError as error:
                     found += [replace(fault, file=one.file) for fault in error.faults]
+        of_data = await self._volumes.faults(_data_requests(specs, surveys)) if self._volumes else {}
+        for one in readable:
+            for fault in of_data.get(one.spec.key, ()):
+                line = 0 if one.spec.key in surveys else one.line_of(fault.path)
+                found.append(replace(fault, file=one.file, line=line))
         await self._validator.check(readable, found)
         if not parsed:
             raise InvalidError([Fault("contains no group or workload", file=f.name) for f in files])
@@ -128,6 +140,10 @@ class Commands:
         await self._conflicts.refuse(specs)
         await self._safety.refuse(specs)
         return parsed, surveys
+
+    async def data_notes(self, specs: Sequence[Spec], surveys: Mapping[Key, "Survey"]) -> Mapping[Key, tuple[str, ...]]:
+        """Say what admitted specs mean for data. Call this before they are stored."""
+        return await self._volumes.notes(_data_requests(specs, surveys)) if self._volumes else {}
 
     async def check_hosts(self, parsed: Sequence[ParsedSpec], options: ApplyOptions) -> Mapping[Key, tuple[str, ...]]:
         """Log in to the hosts of admitted specs, and return each group's notes. Raises InvalidError."""
@@ -144,8 +160,9 @@ class Commands:
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
     ) -> tuple[ChangeView, ...]:
         """Store the specs if all are valid. Groups go first, so that workloads can wait for their changes."""
-        parsed = await self.read(files, options)
+        parsed, surveys = await self.admit(files, options)
         specs, warnings = [one.spec for one in parsed], await self.check_hosts(parsed, options)
+        of_data = await self.data_notes(specs, surveys)
         require_one([spec.key for spec in specs], options.if_generation)
         if unknown := options.if_generations.keys() - {str(spec.key) for spec in specs}:
             raise InvalidError([Fault(f"{key} is not in the files", "ifGenerations") for key in sorted(unknown)])
@@ -159,7 +176,8 @@ class Commands:
             for spec in makers_first(specs)
             if spec.key not in changes
         }
-        return tuple(replace(changes[spec.key], notes=warnings.get(spec.key, ())) for spec in specs)
+        noted = (replace(changes[spec.key], notes=warnings.get(spec.key, ())) for spec in specs)
+        return tuple(with_notes(change, of_data) for change in noted)
 
     async def _apply_one(self, spec: Spec, request: Sequence[Spec], who: str, options: ApplyOptions) -> ChangeView:
         if options.if_generation is None:
@@ -393,10 +411,14 @@ class Commands:
     ) -> ChangeView:
         """Change only the count. Raises RefusedError for global workloads and groups with logical IDs."""
 
-        async def scaled(document: SpecDocument) -> _Update:
-            return _Update(await self.scaled(document, count), self._author(who, why))
+        of_data: dict[Key, tuple[str, ...]] = {}
 
-        return await self._update(key, scaled, if_generation)
+        async def scaled(document: SpecDocument) -> _Update:
+            spec = await self.scaled(document, count)
+            of_data.update(await self.data_notes([spec], {}))
+            return _Update(spec, self._author(who, why))
+
+        return with_notes(await self._update(key, scaled, if_generation), of_data)
 
     async def scaled(self, document: SpecDocument, count: int) -> Spec:
         """Return the checked spec that `scale` stores."""

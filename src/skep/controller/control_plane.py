@@ -57,6 +57,7 @@ from skep.controller.stack_services import ClientLogins, RecentImages, StackServ
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import StackObjects
 from skep.controller.views import ViewCache, after_losses, described, formed_view, key_view, static_view, with_error
+from skep.controller.volume_checks import VolumeChecks, with_notes
 from skep.controller.volume_pins import Pins
 from skep.controller.volumes import Volumes
 from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
@@ -201,7 +202,6 @@ class ControlPlane:
         self._effects = EffectPredictor(self._topology, self._seen, self._record, self._hosts)
         drivers = ObjectDrivers(world.clusters, world.static, lambda *node: self.node_engines.if_known(*node))  # noqa: PLW0108 - made later
         self._stack_objects = StackObjects(self._catalog, drivers, world.secrets, self._event_log)
-        self._commands = self._new_commands()
         world.clusters.attach(self._formed_clusters, lambda group: self._made_in(Key(Kind.GROUP, group)))
         self._group_images = GroupImages(self._catalog, self._topology, world.plugins, self._record)
         self.client_logins, self._recent_images = ClientLogins(), RecentImages(world.clock, self._group_images)
@@ -213,6 +213,7 @@ class ControlPlane:
         self.ready, self._is_standing_by = asyncio.Event(), False
         self._known_versions: set[tuple[str, int]] = set()
         self._create_operations(world, options)
+        self._commands = self._new_commands()
 
     def _create_operations(self, world: Dependencies, options: Options) -> None:
         """The parts that run beside the reconcile loop: the overview, logs, shells and drains."""
@@ -267,6 +268,7 @@ class ControlPlane:
             self._effects,
             self._hosts,
             self._stack_requests,
+            VolumeChecks(self._catalog, self._topology, world.clusters, world.static, self.pins),
         )
 
     async def run(self, holder: str) -> None:
@@ -502,8 +504,10 @@ class ControlPlane:
         ]
         plans = [await self._homes.planned(plan, spec) for plan, spec in zip(plans, specs, strict=True)]
         plans = [replace(plan, notes=(*warnings.get(Key.parse(plan.key), ()), *plan.notes)) for plan in plans]
+        of_data = await self._commands.data_notes(specs, surveys)
         return tuple(
-            with_origin(plan, one, existing.get(one.spec.key)) for plan, one in zip(plans, parsed, strict=True)
+            with_origin(with_notes(plan, of_data), one, existing.get(one.spec.key))
+            for plan, one in zip(plans, parsed, strict=True)
         )
 
     async def dry_run(self, key: Key, request: DryRun) -> tuple[PlanView, ...]:

@@ -14,6 +14,7 @@ from skep.controller.preview import EffectPredictor, Preview, change_of, documen
 from skep.controller.repository import SpecCatalog
 from skep.controller.revisions import as_begun, complete_generations, fields, revision_to
 from skep.controller.stacks.history import retried, rollback_target
+from skep.controller.volume_checks import with_notes
 from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError, SkepError
 from skep.model.spec import Key, Kind, Spec
@@ -81,7 +82,8 @@ class DryRuns:
     async def _change(self, document: SpecDocument, request: DryRun) -> PlanView:
         match request.command:
             case "scale":
-                plan = await self._update(document, await self.commands.scaled(document, request.count))
+                spec = await self.commands.scaled(document, request.count)
+                plan = with_notes(await self._update(document, spec), await self.commands.data_notes([spec], {}))
                 owner = document.owner
                 return _noted(plan, f"the next deploy of stack {owner.stack} can reset the count") if owner else plan
             case "rollback":

@@ -15,7 +15,17 @@ from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepE
 from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import VolumeTrouble
-from skep.model.volumes import Pin, VolumeSite, VolumeState, is_local, kept_volumes, pins_of, volumes_on, with_volumes
+from skep.model.volumes import (
+    Pin,
+    VolumeSite,
+    VolumeState,
+    is_local,
+    kept_volumes,
+    local_volumes,
+    pins_of,
+    volumes_on,
+    with_volumes,
+)
 from skep.planner.service_spec import FINGERPRINT_LABEL
 from skep.planner.volume_pins import (
     Newcomer,
@@ -92,9 +102,14 @@ class Pins:
         pins = (decode(Pin, one.value) for one in await self._store.list(pin_path(cluster)))
         return {pin.volume: pin for pin in pins}
 
-    async def read(self, cluster: str, manager: Engine) -> SwarmData:
-        """The whole Swarm, for `planner/volume_sites.py`."""
-        services, tasks = await manager.services(), await manager.tasks({})
+    async def read(self, cluster: str, manager: Engine, volumes: Collection[str] | None = None) -> SwarmData:
+        """The whole Swarm, for `planner/volume_sites.py`. With `volumes`, only their services' tasks are listed."""
+        services = await manager.services()
+        if volumes is None:
+            tasks = await manager.tasks({})
+        else:
+            users = [one.id for one in services if any(volume in volumes for volume in local_volumes(one.spec))]
+            tasks = await manager.tasks({"service": users}) if users else ()
         return SwarmData(await manager.nodes(), services, tasks, await self.stored(cluster))
 
     async def sites(self, cluster: str, data: SwarmData) -> tuple[VolumeSite, ...]:

@@ -8,6 +8,7 @@ from skep.controller.engines import StaticClusters
 from skep.controller.reconciler import backup_hold
 from skep.controller.repository import RecordRepository, SpecCatalog
 from skep.controller.rounds import Round
+from skep.controller.services import until_stopped
 from skep.controller.stacks.changed_volumes import ChangedVolumes, earlier_settings
 from skep.controller.stacks.history import current_deploy, stack_of
 from skep.controller.stacks.object_drivers import ObjectDrivers
@@ -16,6 +17,7 @@ from skep.controller.stacks.resync import ClusterListing
 from skep.controller.workloads import CONTAINERS
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, UnavailableError
+from skep.model.service_drain import written_mounts
 from skep.model.spec import Key, Kind
 from skep.model.spec_time import spec_ms_of
 from skep.model.stack import NAMESPACE_LABEL
@@ -142,9 +144,13 @@ class StackClusters:
             and not await self._catalog.get(Key(Kind.WORKLOAD, service.labels.get(WORKLOAD_LABEL, service.name)))
         ]
 
-    async def remove_service(self, cluster: str, service: Service) -> None:
+    async def remove_service(self, cluster: str, service: Service, clock: Clock) -> None:
+        """Remove an unmanaged service. If it writes data, wait until it has stopped: a new one may take that over."""
+        manager = await self._clusters.manager(cluster)
         with suppress(NotFoundError):
-            await (await self._clusters.manager(cluster)).remove_service(service.id)
+            await manager.remove_service(service.id)
+        if written_mounts(service):
+            await until_stopped(manager, service.name, clock)
 
     async def remove_objects(self, document: SpecDocument, cluster: str, record: Record) -> str:
         """Remove the networks, configs and secrets of a deleted stack. Returns the reason to retry, if any.

@@ -235,7 +235,7 @@ class StackReconciler:
         if plan.remove_unmanaged:
             for found in await self._clusters.unmanaged(document, check.cluster):
                 await self._require_current(document)
-                await self._clusters.remove_service(check.cluster, found)
+                await self._clusters.remove_service(check.cluster, found, self._clock)
                 self._event_log.report(key, "Pruned", f"removed service {found.name}, which skep did not manage")
             check.facts = replace(check.facts, unmanaged=())
         why = f"generation {document.generation} of {key}"

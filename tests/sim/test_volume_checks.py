@@ -1,0 +1,156 @@
+"""What a deploy refuses, and what its plan says, when services write data."""
+
+import pytest
+
+from skep.model.engine import Volume
+from skep.model.errors import InvalidError
+from skep.model.spec import Key, Kind
+from skep.model.views import DryRun
+from skep.specs.parse import SourceFile
+from tests.sim.controller import texts, workload
+from tests.sim.database import VOLUME, with_database
+
+
+async def refusal(shop, **options) -> str:
+    tasks = shop.tasks()
+    with pytest.raises(InvalidError) as refused:
+        await shop.send(**options)
+    await shop.sim.clock.sleep(30)
+    assert shop.tasks() == tasks
+    return str(refused.value)
+
+
+def never_two(shop, one: str, other: str) -> None:
+    def look(what, by_us):
+        services = [shop.swarm.services.find(name) for name in (one, other)]
+        runs = [any(task.state == "running" for task in service.tasks) for service in services if service]
+        assert runs != [True, True], what
+
+    shop.sim.world.watch(look)
+
+
+@pytest.mark.parametrize("by_docker", [False, True])
+@pytest.mark.parametrize("mount", ["data:/data", "/srv/data:/data"])
+def test_a_renamed_service_needs_prune(by_docker, mount):
+    async def test(shop):
+        shop.db["volumes"] = [mount]
+        await (shop.deploy_with_docker() if by_docker else shop.deploy())
+        home = shop.runs_on()
+        never_two(shop, "shop_db", "shop_postgres")
+        shop.file["services"] = {"postgres": shop.db}
+        text = await refusal(shop)
+        assert "services.postgres.volumes: shop_postgres would write to " in text
+        assert f"{VOLUME if mount.startswith('data') else '/srv/data'} while shop_db still does" in text
+        assert "Use --prune" in text
+        await shop.deploy(prune=True)
+        assert mount.startswith("/") or shop.runs_on("shop_postgres") == shop.copies() == home
+
+    with_database(test)()
+
+
+@with_database
+async def test_a_volume_changes_hands_in_two_deploys(shop):
+    await shop.deploy()
+    shop.file["services"] = {"db": {"image": "web:1"}, "postgres": shop.db}
+    assert "First deploy without the mount on shop_db" in await refusal(shop)
+
+
+@with_database
+async def test_services_may_share_a_volume_in_one_file_and_go_on_sharing_it(shop):
+    await shop.deploy()
+    shop.file["services"]["dump"] = {"image": "web:1", "volumes": ["data:/data"]}
+    await shop.deploy()
+    del shop.file["services"]["db"]
+    await shop.deploy()
+    assert shop.runs_on() == shop.runs_on("shop_dump")
+
+
+@with_database
+async def test_a_stopped_orphan_is_no_obstacle(shop):
+    await shop.deploy()
+    await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), 0, "ann")
+    await shop.settle()
+    shop.file["services"] = {"postgres": shop.db}
+    await shop.deploy()
+    assert shop.runs_on("shop_postgres") == shop.copies()
+
+
+def stored_in(name, **fields):
+    return workload(name, 1) | {"Mounts": ["notes:/data"], **fields}
+
+
+@with_database
+async def test_a_renamed_workload_is_refused_but_another_program_is_not(shop):
+    await shop.sim.apply(stored_in("notes"))
+    await shop.settle()
+    with pytest.raises(InvalidError, match=r"Mounts: memos would write to volume notes while notes still does"):
+        await shop.sim.apply(stored_in("memos"))
+    await shop.sim.apply(stored_in("backup", Command=["backup"]))
+    await shop.sim.apply(stored_in("notes"), stored_in("memos"))
+
+
+@pytest.mark.parametrize("by_docker", [False, True])
+def test_constraints_that_exclude_the_data_are_refused(by_docker):
+    async def test(shop):
+        await (shop.deploy_with_docker() if by_docker else shop.deploy())
+        shop.db["deploy"] = {"placement": {"constraints": ["node.role==manager"]}}
+        text = await refusal(shop, adopt=True)
+        assert f"volume {VOLUME} is on node {shop.runs_on()[0]}, which does not meet node.role==manager" in text
+        assert f"skep volume pin {VOLUME} NODE --force" in text
+
+    with_database(test)()
+
+
+@pytest.mark.parametrize(
+    ("service", "expected"),
+    [
+        ({}, f"volume {VOLUME} is new, and will be pinned"),
+        ({"deploy": {"replicas": 2}}, f"skep does not pin volume {VOLUME}: each node has its own copy"),
+        ({"deploy": {"mode": "global"}}, f"skep does not pin volume {VOLUME}"),
+        ({"volumes": ["/data"]}, "shop_db loses /data with each new container"),
+        ({"volumes": ["/srv/db:/data", "/var/run/docker.sock:/s"]}, "skep cannot pin /srv/db: if Swarm moves shop_db"),
+        ({"volumes": ["slots:/data"]}, "skep cannot pin volume data-{{.Task.Slot}}"),
+        ({"deploy": {"update_config": {"order": "start-first"}}}, f"both write to volume {VOLUME} for a while"),
+    ],
+)
+def test_the_plan_warns_once(service, expected):
+    async def test(shop):
+        shop.db |= service
+        shop.file["volumes"]["slots"] = {"name": "data-{{.Task.Slot}}"}
+        assert expected in "\n".join((await shop.deploy()).notes)
+        shop.db["environment"] = {"A": "1"}
+        assert (await shop.deploy()).notes == ()
+
+    with_database(test)()
+
+
+@with_database
+async def test_sharers_on_different_nodes_are_left_as_they_are(shop):
+    shop.file["services"]["dump"] = dict(shop.db)
+    await shop.deploy_with_docker()
+    assert shop.runs_on() != shop.runs_on("shop_dump")
+    assert f"volume {VOLUME} is not pinned: shop_db, shop_dump run on different nodes" in (
+        (await shop.deploy(adopt=True)).notes
+    )
+    assert (shop.labelled(), await shop.problems()) == ([], {})
+
+
+@with_database
+async def test_the_plan_names_the_node_of_an_existing_volume(shop):
+    host = shop.workers[-1].host
+    host.volumes[VOLUME] = Volume(VOLUME, {}, 0.0)
+    assert (await shop.deploy()).notes == (f"volume {VOLUME} exists on {host.name}",)
+    [plan] = await shop.core.plan(
+        [SourceFile("a.yaml", texts([workload("dump", 1) | {"Mounts": [f"{VOLUME}:/d"], "Command": ["dump"]}]))]
+    )
+    assert f"volume {VOLUME} is on node {host.name}" in plan.notes
+
+
+@with_database
+async def test_scaling_a_pinned_service_warns(shop):
+    await shop.deploy()
+    key, warning = Key(Kind.WORKLOAD, "shop_db"), f"write to volume {VOLUME} at the same time"
+    [plan] = await shop.core.dry_run(key, DryRun("scale", count=2))
+    assert warning in "".join(plan.notes)
+    assert warning in "".join((await shop.core.scale(key, 2, "ann")).notes)
+    assert (await shop.core.scale(key, 3, "ann")).notes == ()
