@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from skep.controller.admission import ConflictCheck, SafetyCheck, Validator
+from skep.controller.aside import aside
 from skep.controller.clusters import Place, Topology
 from skep.controller.hosts.backend import HostGroups
 from skep.controller.hosts.checks import HostChecks
@@ -24,7 +25,7 @@ from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, Role
-from skep.model.views import PLAIN, ApplyOptions, ChangeView, StackPlanView
+from skep.model.views import PLAIN, ApplyOptions, ChangeView, FieldView, StackPlanView
 from skep.planner.messages import explain_field
 from skep.planner.stack_objects import makers_first
 from skep.ports import Clock
@@ -252,8 +253,9 @@ class Commands:
             if change == "unchanged":
                 return ChangeView(str(spec.key), change, after.generation)
             effects = await self._predictor.of(earlier, spec, adopt=adopt, resolve=resolve, request=request)
-            other = fields(before.spec, after.spec) if before is not None and change == "configured" else ()
-            logged = changes(before.spec, after.spec, hidden=True) if before is not None and other else ()
+            other, logged = (
+                await _differences(before.spec, after.spec) if before and change == "configured" else ((), ())
+            )
             self._announce(spec.key, change, after, changed=logged)
             descriptions = tuple(map(explain_field, other))
             return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects)
@@ -521,6 +523,11 @@ class Commands:
         told = {name: text for name, text in (("why", by.why), ("changed", "; ".join(changed))) if text}
         log.info("spec accepted", key=str(key), change=change, generation=document.generation, who=by.who, **told)
         self._wake(key)
+
+
+async def _differences(old: bytes, new: bytes) -> tuple[tuple[FieldView, ...], tuple[str, ...]]:
+    """The changed fields for the author, and their descriptions for the log."""
+    return await aside([old, new], lambda: (fields(old, new), changes(old, new, hidden=True)))
 
 
 def _changed_too_often(key: Key) -> ConflictError:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
 from skep.controller.adoption import Adoptions
+from skep.controller.aside import aside
 from skep.controller.backend import Backend, DrainScope
 from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.commands import Commands
@@ -796,13 +797,13 @@ class ControlPlane:
 
     async def history(self, key: Key, hidden: bool = False) -> tuple[RevisionView, ...]:
         document, record = await self._catalog.require(key), await self._record(key)
-        return history_view(
-            document, record, self._world.secrets.keyed_hash if hidden else None, self._catalog.hidden_values(key)
-        )
+        hide, values = self._world.secrets.keyed_hash if hidden else None, self._catalog.hidden_values(key)
+        return await aside([one.spec for one in document.history], lambda: history_view(document, record, hide, values))
 
     async def spec(self, key: Key, hidden: bool = False) -> str:
         spec = (await self._catalog.sound(key)).spec
-        return shown_spec(spec, self._world.secrets.keyed_hash if hidden else None, self._catalog.hidden_values(key))
+        hide, values = self._world.secrets.keyed_hash if hidden else None, self._catalog.hidden_values(key)
+        return await aside([spec], lambda: shown_spec(spec, hide, values))
 
     async def logs(
         self, name: str, options: LogOptions, cursor: str = "", failed: bool = False

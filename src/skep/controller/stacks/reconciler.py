@@ -9,9 +9,11 @@ import random
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from weakref import WeakValueDictionary
 
 from skep.controller import rounds
+from skep.controller.aside import aside
 from skep.controller.preview import change_of
 from skep.controller.reconciler import AUTHOR, ReconcileResult, backup_hold
 from skep.controller.replica_views import Now
@@ -140,7 +142,7 @@ class StackReconciler:
             if not (hold := await self._clusters.remove_objects(document, check.cluster, record) or self._lingers(key)):
                 return await self._finish_deletion(document)
             facts = replace(facts, cluster=ClusterFacts(hold))
-        plan = plan_stack(facts, self._clock.wall_s())
+        plan = await aside([document.spec], partial(plan_stack, facts, self._clock.wall_s()))
         if not facts.succeeded and (plan.failure or plan.ready):
             await self._mark_failed_services(document, plan)
         if plan.failure and not (deploy := current_deploy(document)).failed:

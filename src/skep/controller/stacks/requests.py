@@ -4,6 +4,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
 
+from skep.controller.aside import aside
 from skep.controller.repository import SpecCatalog, require_generation, with_revision
 from skep.controller.revisions import fields
 from skep.controller.stack_services import is_taken_over
@@ -160,7 +161,8 @@ class StackRequests:
         )
         if before is None or not is_new:
             return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
-        own = tuple(one for one in fields(before.spec, to_json(spec)) if _OWN_FIELD.match(one.field))
+        changed = await aside([before.spec, spec], lambda: fields(before.spec, to_json(spec)))
+        own = tuple(one for one in changed if _OWN_FIELD.match(one.field))
         return PlanView(str(spec.key), "configured", changed=tuple(map(explain_field, own)), fields=own, stack=view)
 
     async def _object_plans(
