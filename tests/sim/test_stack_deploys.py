@@ -231,16 +231,57 @@ async def test_an_orphan_stays_removed_and_a_declared_service_returns(it: Shop) 
     assert await it.core.document(Key(Kind.WORKLOAD, "shop_db")) is None
 
 
+def remove_with_docker(it: Shop, name: str) -> None:
+    """A real manager's event wakes skep at once."""
+    [manager] = it.sim.world.group("managers")
+    it.swarm.services.remove(f"shop_{name}")
+    manager.host.emit("service", "remove", name, name=f"shop_{name}")
+
+
+@pytest.mark.parametrize("pause_s", [0, 0.05, 2])
+@pytest.mark.parametrize("answer", ["deploy", "rm"])
+def test_a_stack_that_docker_removed_waits_for_the_user(pause_s: float, answer: str) -> None:
+    services = service("api"), service("db"), service("queue"), with_config("web", "web:1", HEALTHY_DB)
+
+    async def steps(it: Shop) -> None:
+        await it.deploy(*services, site=b"one")
+        for name in it.images():
+            remove_with_docker(it, name)
+            await it.sim.clock.sleep(pause_s)
+        it.swarm.objects.all.clear()
+        await it.sim.clock.sleep(60)
+        await it.restart()
+        await it.sim.clock.sleep(60)
+        assert (it.images(), it.swarm.objects.all, await it.problems()) == ({}, {}, [("shop", "StackRemoved")])
+        if answer == "deploy":
+            await it.deploy(*services, site=b"one")
+        else:
+            await it.core.remove(SHOP, "ann", False)
+            await it.sim.until(lambda views: len(views) == 1, 60)
+        assert (len(it.images()), await it.problems()) == (4 if answer == "deploy" else 0, [])
+
+    play(steps)
+
+
 @scenario
-async def test_a_stack_that_docker_removed_says_so_until_the_next_deploy(it: Shop) -> None:
-    await it.deploy(service("db"), with_config("web"), site=b"one")
-    for name in it.images():
-        it.swarm.services.remove(f"shop_{name}")
-    it.swarm.objects.all.clear()
-    await it.sim.clock.sleep(60)
-    assert await it.message("RemovedElsewhere") == "removed outside skep: db, web"
-    await it.deploy(service("db", "web:2"), with_config("web", "web:1", HEALTHY_DB), site=b"one")
-    assert await it.problems() == []
+async def test_services_that_vanish_together_return_if_another_one_stays(it: Shop) -> None:
+    await it.deploy(service("api"), service("db"), service("web"))
+    for name in ("api", "db"):
+        remove_with_docker(it, name)
+    await it.sim.clock.sleep(6)
+    assert set(it.images()) == {"api", "db", "web"}
+
+
+@scenario
+async def test_a_stack_returns_on_a_swarm_that_skep_has_formed_again(it: Shop) -> None:
+    await it.deploy(service("db"), service("web"))
+    await it.core.free(Key(Kind.GROUP, "managers"), "ann")
+    for machine in it.sim.world.group("managers"):
+        it.sim.world.vanish(machine)
+    await it.sim.store.delete("cluster/managers")
+    await it.sim.apply(managers(1))
+    await it.sim.until(lambda views: it.sim.world.running("shop_db") == it.sim.world.running("shop_web") > 0, 300)
+    await it.sim.converged(60)
 
 
 @scenario

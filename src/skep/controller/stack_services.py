@@ -21,6 +21,7 @@ from skep.controller.services import (
     MarkOfLogin,
     Prepared,
     ServiceActuator,
+    Timers,
     Workload,
     drained_nodes,
     look_up_names,
@@ -28,6 +29,7 @@ from skep.controller.services import (
     service_named,
 )
 from skep.controller.stacks.history import stack_of
+from skep.controller.stacks.removals import UNDECIDED, StackRemovals
 from skep.model.dataclass import dataclass
 from skep.model.engine import PinnedImage, Service
 from skep.model.errors import NotReadyError
@@ -38,7 +40,7 @@ from skep.model.service_drain import halts_on_failure, is_updating, leaving
 from skep.model.service_update import CLIENT_LOGIN_LABEL, LOGIN_LABEL, Login
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.spec_time import spec_ms_of, time_label
-from skep.model.state import Desired, Entry, Health, Member, Observed, Phase, Record
+from skep.model.state import EVERYTHING, Desired, Entry, Health, Member, Observed, Phase, Record
 from skep.planner import left_fields, service_spec, stack_service
 from skep.planner.members import PROVEN_S
 from skep.planner.messages import DEPLOYED_ELSEWHERE
@@ -157,6 +159,7 @@ class Deploy:
     delivered, settled: this generation has reached the service, and has been fully rolled out.
     yielded: another tool has deployed the service since then.
     orphaned: the service has left the stack file, so it is not created again.
+    was_seen: the service existed a moment ago. If it is missing now, the next reconcile decides about it.
     """
 
     spec: JsonObject = field(repr=False)
@@ -169,6 +172,7 @@ class Deploy:
     orphaned: bool
     client_login: str | None = field(repr=False)
     client_login_hash: str
+    was_seen: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -182,6 +186,7 @@ class StackServices:
     mark_of_login: MarkOfLogin
     client_logins: ClientLogins
     catalog: SpecCatalog
+    timers: Timers = field(default_factory=Timers)
 
     async def prepare(self, document: SpecDocument, record: Record, workload: Workload, desired: Desired) -> Prepared:
         """Implements services.Prepare."""
@@ -208,6 +213,13 @@ class StackServices:
             client_login_hash=self._hash(client_login),
         )
         hold = "another tool has deployed the stack" if deploy.yielded else ""
+        if stack and not (deploy.yielded or deploy.orphaned or document.removed):
+            removals, is_expected = (
+                StackRemovals(self.clusters, self.clock, self.timers),
+                deploy.delivered or deploy.settled,
+            )
+            record, hold = await removals.check(stack, workload, record, is_expected=is_expected)
+            deploy = replace(deploy, was_seen=is_expected and bool(record.seen_on) and not hold)
         if stack and document.owner and await _was_removed(workload, deploy, record, lacks_objects=bool(missing)):
             # A deploy that has not reached a declared service yet must not inherit the notice.
             record = replace(record, removed_in=stack.generation if deploy.orphaned else document.owner.generation)
@@ -308,6 +320,8 @@ class StackServiceActuator(ServiceActuator):
 
     async def _observe(self, engine: Engine, desired: Desired) -> Observed:
         found = await self._find(engine, self._workload)
+        if found is None and self._deploy.was_seen:
+            return Observed(silent=frozenset({EVERYTHING}), why=UNDECIDED)
         if found is None:
             return Observed(deployed_elsewhere=self._notice("removed", ()) if self._deploy.yielded else "")
         found, tasks = await self._with_tasks(engine, found)

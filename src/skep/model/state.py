@@ -497,6 +497,8 @@ class Record:
     claimed: a stack's service belongs to this workload, even if it lacks skep's labels.
     yielded: the generation during which another tool deployed that service, or 0.
     removed_in: the stack's generation during which another tool removed that service, or 0.
+    seen_on: the ID of the Swarm on which that service exists, until skep has decided about its removal.
+    vanished: the generation during which it was removed together with all others of its stack, or 0.
     failed: the most recent generations that skep has given up on at some time, oldest first.
     volume_originals: for each volume of a stack that keeps its old settings, its name and a keyed hash of those.
     """
@@ -524,6 +526,8 @@ class Record:
     claimed: bool = False
     yielded: int = 0
     removed_in: int = 0
+    seen_on: str = ""
+    vanished: int = 0
     failed: tuple[int, ...] = ()
     volume_originals: tuple[tuple[str, str], ...] = ()
 

@@ -76,6 +76,7 @@ class ObjectFacts:
     blocked: only a user can end its hold.
     stable: all members have been healthy for long enough to end a crash loop.
     scaling: only its count has changed since it was last complete.
+    vanished: its service was removed together with the rest of its stack.
     release: its newest release, if that has begun and a rollback would undo it.
     """
 
@@ -90,6 +91,7 @@ class ObjectFacts:
     stable: bool = False
     can_roll_back: bool = False
     scaling: bool = False
+    vanished: bool = False
     release: Release | None = None
     volume_trouble: VolumeTrouble | None = None
 
@@ -130,6 +132,13 @@ RULES = {
     ),
     "WaitingForVolume": Rule(
         AT_ONCE, "waits for a volume", command="skep volume ls", next="it starts when it can have its data"
+    ),
+    "StackRemoved": Rule(
+        AT_ONCE,
+        "its services were removed with Docker, and skep does not restore them",
+        "Remove the stack, or deploy it again.",
+        "skep stack rm {name}",
+        "",
     ),
     "RolloutFailed": Rule(AT_ONCE, "skep paused a failed rollout", _FIX_RELEASE, _UNDO, ""),
     "DeployFailed": Rule(AT_ONCE, "the deploy of generation {generation} stopped", _FIX_RELEASE, _UNDO, ""),
@@ -266,6 +275,8 @@ _OF_ANY_GENERATION = frozenset(
 def object_problems(facts: ObjectFacts) -> tuple[ProblemView, ...]:
     """Return the object's problems, the main one first. `since_s` is 0 where only the caller can know it."""
     view = facts.view
+    if facts.vanished:
+        return ()  # the stack reports it once for all services
     stated = {_reason(condition): condition for condition in view.conditions}
     if view.observed_generation < view.generation:
         stated = {reason: condition for reason, condition in stated.items() if reason in _OF_ANY_GENERATION}
@@ -300,7 +311,7 @@ def _main_reason(facts: ObjectFacts, stated: dict[str, Condition]) -> str:
 
 def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
     """A failed deploy is a problem of the stack only if no failed workload explains it."""
-    own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "ObjectMissing", "Held"}
+    own = {"SpecUnreadable", "LookFailed", "DeployedElsewhere", "StackRemoved", "ObjectMissing", "Held"}
     if not any(service.life == "failed" and service.health != "unknown" for service in view.members):
         own |= {"DeployFailed", "ServiceFailed"}
     return next((reason for reason in RULES if reason in own and reason in stated), "")

@@ -17,6 +17,7 @@ from skep.planner.messages import DEPLOYED_ELSEWHERE, EventText
 
 DEPLOY_FAILED = "DeployFailed"
 REMOVED_ELSEWHERE = "RemovedElsewhere"
+STACK_REMOVED = "StackRemoved"
 
 TOLERATED_S = {
     ConditionType.NAME_CONFLICT: 0.0,
@@ -111,6 +112,7 @@ class StackFacts:
     undone: the failure that made skep roll back, if any.
     conditions: those of the previous plan, if it was for this generation.
     removed_elsewhere: the services that another tool has removed during this generation.
+    vanished: the reason to wait if another tool has removed all of them at once.
     """
 
     generation: int
@@ -125,6 +127,7 @@ class StackFacts:
     undone: str = ""
     conditions: tuple[Condition, ...] = ()
     removed_elsewhere: frozenset[str] = frozenset()
+    vanished: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -336,7 +339,9 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
     reason = "ServicesReady" if ready == wanted else "ServicesNotReady"
     yield Condition(ConditionType.AVAILABLE, ready == wanted, reason, f"{ready} of {wanted} services")
     yield Condition(ConditionType.PROGRESSING, *_progress(facts, plan))
-    if hold := facts.cluster.hold or facts.cluster.object_error:
+    if facts.vanished:
+        yield Condition(ConditionType.WAITING, True, STACK_REMOVED, facts.vanished)
+    elif hold := facts.cluster.hold or facts.cluster.object_error:
         yield Condition(ConditionType.WAITING, True, "Held" if facts.cluster.hold else "ObjectMissing", hold)
     if facts.undone:
         yield Condition(ConditionType.ROLLED_BACK, True, "RollFailed", facts.undone)
@@ -346,8 +351,16 @@ def _conditions(facts: StackFacts, plan: StackPlan) -> Iterator[Condition]:
         yield Condition(ConditionType.UNOWNED, True, "Orphaned", message)
     if unapplied := [f"{one.kind} {one.name}: {one.note}" for one in facts.cluster.unapplied]:
         yield Condition(ConditionType.DRIFTED, True, "NotApplied", "; ".join(unapplied))
-    if removed := _declared_but_removed(facts):
+    if not facts.vanished and (removed := _declared_but_removed(facts)):
         yield Condition(ConditionType.DRIFTED, True, REMOVED_ELSEWHERE, f"removed outside skep: {', '.join(removed)}")
+
+
+def removal_hold(stack: str) -> str:
+    """The message for a stack whose services have all vanished together."""
+    return (
+        f"all services of the stack were removed outside skep. To remove the stack, run `skep stack rm {stack}`. To "
+        "keep it, deploy it again"
+    )
 
 
 def _declared_but_removed(facts: StackFacts) -> list[str]:
@@ -361,8 +374,8 @@ def _progress(facts: StackFacts, plan: StackPlan) -> tuple[bool, str, str]:
     if (facts.succeeded or plan.failure) and (taken := deployed_elsewhere(facts)):
         advice = "Deploy the stack with skep again, or free it"
         return False, DEPLOYED_ELSEWHERE, f"another tool has deployed {', '.join(taken)}. {advice}"
-    if plan.failure:
-        return False, DEPLOY_FAILED, plan.failure
+    if plan.failure or facts.vanished:
+        return False, DEPLOY_FAILED if plan.failure else STACK_REMOVED, plan.failure or facts.vanished
     if facts.succeeded:
         failure = _explained(plan.services, _named(plan.services, ServiceState.FAILED))
         return (False, "ServiceFailed", failure) if failure else (True, "Repairing", "")
@@ -412,6 +425,8 @@ def redeploy_reasons(facts: StackFacts, plan: StackPlan) -> Iterator[str]:
     """The reasons to start a new deploy although the stack file is unchanged."""
     if plan.failure or facts.undone:
         yield "the last deploy failed"
+    elif facts.vanished:
+        yield "its services were removed outside skep"
     elif facts.cluster.object_error:
         yield "a network, config or secret is missing"
     taken = deployed_elsewhere(facts)

@@ -123,6 +123,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
         blocked=(is_homeless and (seen is not None or document.key.kind is Kind.STACK))
         or bool(seen and _awaits_user(seen)),
         stable=bool(seen and all(m.well_s + unchanged_s >= LASTING_MAX_S for m in seen.observed.members if m.healthy)),
+        vanished=record.vanished == document.generation,
         can_roll_back=0 < record.settled < document.generation and restored_by_rollback(state) is not None,
         scaling=is_scaling(state),
         release=undoable_release(state) if is_crashing else None,

@@ -13,6 +13,7 @@ from skep.controller.stacks.changed_volumes import ChangedVolumes, earlier_setti
 from skep.controller.stacks.history import current_deploy, stack_of
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.controller.stacks.objects import Ensured, StackObjects, contents_of, take_inventory
+from skep.controller.stacks.removals import UNDECIDED, declared_names, surviving
 from skep.controller.stacks.resync import ClusterListing
 from skep.controller.workloads import CONTAINERS
 from skep.model.engine import Service
@@ -53,25 +54,29 @@ class StackClusters:
     def is_static(self, cluster: str) -> bool:
         return self._static.has(cluster)
 
-    async def prepare(self, document: SpecDocument, cluster: str, record: Record) -> ClusterFacts:
+    async def prepare(self, document: SpecDocument, cluster: str, record: Record, *, has_run: bool) -> ClusterFacts:
         """Create the missing networks, configs and secrets, and list the unmanaged services.
 
         An unreachable cluster does not hold a deletion here: the workloads wait for it themselves.
-        Once another tool has deployed the stack, its objects are left alone until the next deploy.
+        Once another tool has deployed the stack, its objects are left alone until the next deploy. So are those of
+        a stack that `has_run` and has no service left: Docker removes them next.
         """
         conditions = record.conditions if record.observed_generation == document.generation else ()
         is_left_alone = document.removed or any(one.reason == DEPLOYED_ELSEWHERE for one in conditions)
         try:
             if why := unplaced(cluster, await self._clusters.names()):
                 raise NotReadyError(why)
-            if not current_deploy(document).succeeded and await self._has_newer_service(document, cluster):
+            labelled = await self._labelled(document.key.name, cluster)
+            if not current_deploy(document).succeeded and await self._has_newer_service(document, labelled):
                 return ClusterFacts(backup_hold(document.key), is_outrun=True)
+            if has_run and not (is_left_alone or surviving(document, labelled)):
+                return ClusterFacts(UNDECIDED)
             ensured, volumes = Ensured(), ChangedVolumes(originals=record.volume_originals)
             if not is_left_alone:
                 is_deploying = not current_deploy(document).succeeded
                 ensured = await self.objects.ensure(stack_of(document.spec), cluster, is_deploying=is_deploying)
                 volumes = await self._changed_volumes(document, cluster, record)
-            unmanaged = await self.unmanaged(document, cluster)
+            unmanaged = await self._unmanaged(document, labelled)
         except (NotReadyError, UnavailableError) as error:
             return ClusterFacts(hold="" if document.removed else str(error))
         return ClusterFacts(
@@ -107,9 +112,9 @@ class StackClusters:
     async def _labelled(self, stack: str, cluster: str) -> list[Service]:
         return await self._services(cluster, {"label": [f"{NAMESPACE_LABEL}={stack}"]})
 
-    async def _has_newer_service(self, document: SpecDocument, cluster: str) -> bool:
+    async def _has_newer_service(self, document: SpecDocument, labelled: Sequence[Service]) -> bool:
         """Whether a service of the stack is newer than its stored spec."""
-        times = {one.name: spec_ms_of(one.labels) for one in await self._labelled(document.key.name, cluster)}
+        times = {one.name: spec_ms_of(one.labels) for one in labelled}
         self._catalog.note_time(max(times.values(), default=0))
         for name, spec_ms in times.items():
             workload = await self._catalog.get(Key(Kind.WORKLOAD, name))
@@ -135,7 +140,7 @@ class StackClusters:
         return await self._unmanaged(document, await self._labelled(document.key.name, cluster))
 
     async def _unmanaged(self, document: SpecDocument, labelled: Sequence[Service]) -> list[Service]:
-        declared = {str(service.body["Name"]) for service in stack_of(document.spec).contents.services}
+        declared = declared_names(document)
         return [
             service
             for service in labelled

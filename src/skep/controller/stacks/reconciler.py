@@ -39,6 +39,7 @@ from skep.planner.stack_deploy import (
     new_events,
     plan_stack,
     redeploy_reasons,
+    removal_hold,
 )
 from skep.ports import Clock
 from skep.specs.canonical import to_json
@@ -189,15 +190,25 @@ class StackReconciler:
         if await self._records.is_restored(key, document.generation) and not current_deploy(document).succeeded:
             facts = ClusterFacts(backup_hold(key))
         else:
-            facts = await self._clusters.prepare(document, cluster, record)
+            reached = await self._reached(document)
+            has_run = any(one.seen_on or one.vanished == workload.generation for workload, one in reached)
+            facts = await self._clusters.prepare(document, cluster, record, has_run=has_run)
         check = self._checks[key] = _ClusterCheck(document.generation, cluster, facts, self._clock.monotonic_s())
         return check
+
+    async def _reached(self, document: SpecDocument) -> list[tuple[SpecDocument, Record]]:
+        """The workloads that this deploy has written, with their records."""
+        owned = (await self.owned.of(document.key.name)).values()
+        reached = [one for one in owned if one.owner and one.owner.generation == document.generation]
+        return [(one, await self._records.glance(one.key)) for one in reached]
 
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
         owned, deploy = await self.owned.of(document.key.name), current_deploy(document)
         views = {view.name: view for view in await self._workloads.views(list(owned.values()))}
         records = {name: await self._records.glance(one.key) for name, one in owned.items()}
+        has_vanished = any(one.vanished == workload.generation for workload, one in await self._reached(document))
         return StackFacts(
+            vanished=removal_hold(document.key.name) if has_vanished else "",
             generation=document.generation,
             services=await self.owned.facts(document, cluster, owned, views),
             cluster=found,
