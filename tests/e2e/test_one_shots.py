@@ -129,7 +129,7 @@ def test_a_completed_migration_runs_once(site: Site) -> None:
     with phase("docker stack rm"):
         site.docker("stack", "rm", "shop")
         site.docker("service", "rm", "once")
-        eventually(lambda: "RemovedElsewhere" in skep.run("stack", "describe", "shop"), True)
+        eventually(lambda: "StackRemoved" in skep.run("stack", "describe", "shop"), True)
         skep.run("stack", "deploy", "-c", site.stack.file(), "shop", *WAIT)
         assert site.counts() == [1, 1, 1]
         assert set(world.services()) == {"shop_db", "web"}

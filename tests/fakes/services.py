@@ -307,7 +307,8 @@ class Orchestrator:
 
     def _done(self, service: SimService) -> set[tuple[int, str]]:
         """Slots of a job whose task was stopped, or ended, however: no other is made of the same template."""
-        own = [t for t in service.tasks if t.template == service.template]
+        newest = {slot_of(service, task): task for task in service.tasks}
+        own = [t for t in newest.values() if t.template == service.template]
         return {slot_of(service, t) for t in own if not t.wanted and t.desired != "remove"}
 
     def _is_leaving(self, task: SimTask) -> bool:

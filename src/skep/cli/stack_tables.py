@@ -25,7 +25,7 @@ def plan_lines(plan: View) -> list[str]:
     objects = [one for one in plan["objects"] if one["change"] != "unchanged"]
     rows = (
         *((one["kind"], one["name"], one["change"], _object_effect(one)) for one in objects),
-        *(("service", one["name"], one["change"], _service_effect(one)) for one in plan["services"]),
+        *(("service", one["name"], one["change"], _service_effect(one, plan)) for one in plan["services"]),
     )
     _, *aligned = Table(("", "", "", ""), rows).lines()
     lines = [f"Rollback to generation {plan['restores']}"] if plan.get("restores") else []
@@ -40,9 +40,11 @@ def _object_effect(one: View) -> str:
     return "; ".join(filter(None, (name, one["note"])))
 
 
-def _service_effect(one: View) -> str:
+def _service_effect(one: View, plan: View) -> str:
     effect = "no restart" if one["change"] in {"configured", "adopted"} else ""
-    if one["restarts"]:
+    if effect and plan.get("unreachable"):
+        effect = "restarts unknown"
+    elif one["restarts"]:
         effect = f"restarts {_counted(one['restarts'], 'replica')}"
     elif one["change"] == "orphaned":
         effect = "not in the files; --prune removes it"
@@ -58,7 +60,9 @@ def _totals(plan: View) -> str:
     if not changes:
         return "no services"
     parts = [f"{_counted(totals[changes[0]], 'service')} {changes[0]}", *(f"{totals[c]} {c}" for c in changes[1:])]
-    if totals["restarted"]:
+    if plan.get("unreachable") and changes != ["created"]:
+        parts.append("restarts unknown")
+    elif totals["restarted"]:
         parts.append(f"{totals['restarted']} restart ({_counted(totals['restarts'], 'replica')})")
     elif totals["configured"] or totals["adopted"]:
         parts.append("0 restart")

@@ -396,6 +396,7 @@ class ControlPlane:
             self._spec_changed,
             self._reconciler(Kind.WORKLOAD).has_newer_image,
             self._logs.keep_last_failure,
+            lambda document: self._stack_requests().check_rollback(document),
         )
         return StackReconciler(
             self._catalog, records, self._event_log, clusters, workloads, world.clock, world.rng, self._late_calls.hold

@@ -76,7 +76,7 @@ def _changed(before: Revision | None, revision: Revision, values: HiddenValues, 
 def _deploy_result(document: SpecDocument, revision: Revision) -> str:
     deploy = revision.deploy or Deploy()
     if deploy.succeeded or deploy.failed:
-        return "succeeded" if deploy.succeeded else "failed"
+        return "succeeded" if deploy.succeeded and not deploy.failed_later else "failed"
     return _unfinished(document, revision)
 
 
@@ -108,9 +108,10 @@ def _unfinished(document: SpecDocument, revision: Revision) -> str:
 
 def _deploy_changes(before: Revision | None, revision: Revision) -> tuple[str, ...]:
     deploy = revision.deploy or Deploy()
+    failed = (f"{name} failed after the deploy" for name in deploy.failed_later)
     if deploy.restores:
-        return (f"rollback to generation {deploy.restores}",)
-    return tuple(dict.fromkeys((*deploy.changes, *(_moved_tags(before, revision) if before else ()))))
+        return (*failed, f"rollback to generation {deploy.restores}")
+    return tuple(dict.fromkeys((*failed, *deploy.changes, *(_moved_tags(before, revision) if before else ()))))
 
 
 def _moved_tags(before: Revision, revision: Revision) -> Iterator[str]:

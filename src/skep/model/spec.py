@@ -250,6 +250,11 @@ class Restart:
         return self.policy in ("never", "until-success")
 
     @property
+    def is_one_shot(self) -> bool:
+        """Whether the workload is a job, or nothing restarts it."""
+        return self.once or self.policy == "none"
+
+    @property
     def may_complete(self) -> bool:
         """Whether a replica that exits with code 0 stays stopped."""
         return self.policy != "always"

@@ -549,6 +549,15 @@ class ServiceImage:
 
 
 @dataclass(frozen=True, slots=True)
+class Displaced:
+    """A service that ran before a deploy, although the previous file did not have it. `workload` is its stored text."""
+
+    service: str
+    workload: bytes
+    image: ServiceImage | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class Deploy:
     """The deploy of a stack's revision.
 
@@ -556,6 +565,9 @@ class Deploy:
     images: those that ran when it succeeded. Until then, those that a rollback must restore.
     failed: it has failed at some time. It may still have succeeded later.
     changes: a summary of its plan, for the history.
+    displaced: the orphans and adopted services that it changes, for a rollback.
+    failed_later: the services that exited with an error after it had succeeded, and that nothing restarts.
+    unchecked: a rollback that was accepted while its cluster was unreachable. It is checked before it starts.
     """
 
     succeeded: bool = False
@@ -563,6 +575,9 @@ class Deploy:
     images: tuple[ServiceImage, ...] = ()
     failed: bool = False
     changes: tuple[str, ...] = ()
+    displaced: tuple[Displaced, ...] = ()
+    failed_later: tuple[str, ...] = ()
+    unchecked: bool = False
 
 
 @dataclass(frozen=True, slots=True)

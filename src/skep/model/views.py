@@ -222,7 +222,8 @@ class StackTotalsView:
 @dataclass(frozen=True, slots=True)
 class StackPlanView:
     """The effects of deploying a stack, compared with the live cluster. `restores` is the generation that a rollback
-    returns to, or 0. `plainEngine`: the cluster is not a Swarm."""
+    returns to, or 0. `plainEngine`: the cluster is not a Swarm. `unreachable`: the cluster did not respond, so the
+    restarts are unknown."""
 
     services: tuple[ServicePlanView, ...] = ()
     objects: tuple[ObjectPlanView, ...] = ()
@@ -230,6 +231,7 @@ class StackPlanView:
     notes: tuple[str, ...] = ()
     restores: int = 0
     plain_engine: bool = False
+    unreachable: bool = False
 
 
 @dataclass(frozen=True, slots=True)

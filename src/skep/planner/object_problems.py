@@ -227,6 +227,13 @@ ELSEWHERE = Rule(
 )
 """Replaces the rule for Held, and the texts of a cluster's outage, if the error says so."""
 
+_DEPLOY_AGAIN = replace(
+    RULES["DeployFailed"],
+    advice="Deploy the files again: skep does not store the content of configs and secrets.",
+    command="skep stack deploy -c FILE {name}",
+)
+"""Replaces the rule for DeployFailed if a network, config or secret is missing."""
+
 SIDE_RULES = {
     "Paused": Rule(
         NEVER, "rollouts paused {paused}", "Resume them when you are ready.", "skep {kind} resume {name}", ""
@@ -325,7 +332,7 @@ def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule
         advice = (advice for text, advice in _PULL_ADVICE.items() if text in stated[reason].message)
         return replace(RULES[reason], advice=next(advice, RULES[reason].advice))
     if reason != "CrashLooping":
-        return RULES[reason]
+        return _DEPLOY_AGAIN if reason == "DeployFailed" and "ObjectMissing" in stated else RULES[reason]
     release, loop = facts.release, stated[reason]
     known = next((rule for text, rule in _CRASH_CAUSES.items() if text in loop.message), None)
     if release and 0 <= loop.since_s - release.at_s < (WAITING_S if release.complete else NEVER):

@@ -87,6 +87,7 @@ class ClusterFacts:
 
     hold: the reason why nothing may be deployed now, if any.
     object_error: the reason why a network, config or secret is missing. With `needs_deploy`, retries cannot help.
+    refusal: the reason why this deploy must not start, if any.
     unmanaged: the full names of services that have the stack's label but no workload.
     is_outrun: the deploy is held because later ones, which the store has lost, have followed it.
     unapplied: the networks and volumes that keep other settings than the file has.
@@ -96,6 +97,7 @@ class ClusterFacts:
     hold: str = ""
     object_error: str = ""
     needs_deploy: bool = False
+    refusal: str = ""
     unmanaged: tuple[str, ...] = ()
     is_outrun: bool = False
     unapplied: tuple[ObjectPlanView, ...] = ()
@@ -298,6 +300,8 @@ def _failure(facts: StackFacts, states: Mapping[str, ServiceStatus], wall_s: flo
     before = {one.reason: one for one in facts.conditions}
     if ended := before.get(DEPLOY_FAILED) or before.get(DEPLOYED_ELSEWHERE):
         return ended.message
+    if facts.cluster.refusal:
+        return facts.cluster.refusal
     missing_s = wall_s - before["ObjectMissing"].since_s if "ObjectMissing" in before else 0.0
     if facts.cluster.object_error and (facts.cluster.needs_deploy or missing_s >= OBJECT_ERROR_S):
         return facts.cluster.object_error

@@ -5,7 +5,7 @@ meaning, and the parts of a live spec that mean the same as the stack file are s
 """
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.dataclass import dataclass
@@ -16,10 +16,11 @@ from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.service_drain import nodes_left, returned
 from skep.model.service_update import LOGIN_LABELS
 from skep.model.spec import WorkloadSpec
-from skep.model.stack import IMAGE_LABEL, StackOrigin
+from skep.model.stack import IMAGE_LABEL, LeftField, StackOrigin
 from skep.model.views import FieldView
 from skep.model.volumes import without_pins
 from skep.planner.constraints import holds
+from skep.planner.left_fields import with_left
 from skep.planner.service_spec import NANOSECONDS, RATIO_DIGITS, Names, image_of, is_empty
 
 _CONTAINER = ("TaskTemplate", "ContainerSpec")
@@ -297,11 +298,13 @@ class ServiceChange:
 
     restarts: tasks are replaced, or a job runs again.
     recreates: the mode changes, so the service is removed and created again.
+    is_placed_anew: the placement changes, which also replaces the tasks that have an earlier registry login.
     """
 
     fields: tuple[FieldView, ...]
     restarts: bool
     recreates: bool
+    is_placed_anew: bool = False
 
 
 def service_change(
@@ -312,20 +315,23 @@ def service_change(
     api_version: str = "",
     image: PinnedImage | None = None,
     nodes: Sequence[Node] | None = None,
+    left: Collection[LeftField] = (),
 ) -> ServiceChange:
     """Preview a deploy. Without `image`, the running image stays unless the file names another one.
 
     `nodes` are the nodes that run the service's tasks. Without them, any new constraint counts as a restart.
+    `left` are the fields that keep their live values.
     """
     body, current = origin_of(spec).body, without_pins(returned(live.spec, nodes_left(live.spec)))
     desired = desired_spec(spec, image or running_image(current, body) or PinnedImage(image_of(body)))
-    changed = differences(current, desired, networks, api_version)
+    changed = differences(current, with_left(desired, current, left), networks, api_version)
     old, new = ({*map(str, list_at(one, *_PLACEMENT, "Constraints"))} for one in (current, desired))
     moves = any(nodes is None or not all(holds(constraint, node) for node in nodes) for constraint in new - old)
     return ServiceChange(
         fields=field_views(changed),
         restarts=moves or any(one.replaces_tasks or is_job(desired) for one in changed),
         recreates=mode_of(current) != mode_of(desired),
+        is_placed_anew=any(one.is_placement for one in changed),
     )
 
 

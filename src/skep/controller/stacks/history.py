@@ -41,7 +41,7 @@ def adopts(document: SpecDocument) -> bool:
 def retried(document: SpecDocument) -> tuple[StackSpec, Deploy | None]:
     """The spec and deploy that repeat the newest generation. --prune ends with the deploy that succeeded."""
     spec, last = stack_of(document.spec), current_deploy(document)
-    rollback = replace(last, succeeded=False, failed=False) if last.restores else None
+    rollback = replace(last, succeeded=False, failed=False, failed_later=()) if last.restores else None
     return replace(spec, prune=spec.prune and not last.succeeded), rollback
 
 
@@ -93,17 +93,12 @@ def rollback_target(document: SpecDocument, generation: int | None) -> Revision:
         return revision
     deploy = current_deploy(document)
     for revision in successful(document):
-        if not deploy.succeeded or differs(revision, document, deploy.images):
+        is_restored = revision.generation == deploy.restores
+        if not deploy.succeeded or (not is_restored and differs(revision, document, deploy.images)):
             return revision
     raise RefusedError(
         f"{document.key} has no earlier successful deploy to roll back to. Choose a revision with `--to`"
     )
-
-
-def restored(revision: Revision) -> tuple[StackSpec, Deploy]:
-    """The spec and deploy that return to a revision. They remove only the services that were added since."""
-    images = revision.deploy.images if revision.deploy else ()
-    return replace(stack_of(revision.spec), prune=False), Deploy(restores=revision.generation, images=images)
 
 
 def rotated_objects(document: SpecDocument) -> tuple[ObjectPlanView, ...]:

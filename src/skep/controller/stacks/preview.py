@@ -18,12 +18,14 @@ from skep.controller.stacks.survey import Survey
 from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task
 from skep.model.errors import NotFoundError, SkepError
-from skep.model.spec import WorkloadSpec
+from skep.model.service_update import with_earlier_login
+from skep.model.spec import Spec, WorkloadSpec
 from skep.model.stack import StackContents
 from skep.model.stack_objects import ObjectRef
 from skep.model.views import EffectView, FieldView, ObjectPlanView, ServicePlanView, StackTotalsView
 from skep.planner.anonymous_volumes import are_used
 from skep.planner.constraints import explain_unmet
+from skep.planner.left_fields import is_scheduled, left_fields, released_fields
 from skep.planner.service_spec import UID_LABEL, WORKLOAD_LABEL
 from skep.planner.stack_objects import data_change, data_of, leftovers, network_change, owned, references
 from skep.planner.stack_service import (
@@ -92,9 +94,11 @@ class ServicePreview:
     ) -> ServicePlanView:
         live, stored = survey.services.get(spec.name), survey.stored.get(spec.name)
         warning = _placement_warning(spec, swarm)
+        own, record = survey.own_workload(spec.name), await self.record(spec.key)
+        if live is None and own and record.ledger.completed and _is_same_job(spec_of(own.spec), spec):
+            return ServicePlanView(spec.name, "unchanged", note=_COMPLETED)
         if live is None or (stored and stored.removed):
             return ServicePlanView(spec.name, "created", note=warning)
-        own, record = survey.own_workload(spec.name), await self.record(spec.key)
         resolve = resolve and (record.claimed or bool(record.ledger.applied))
         if pin := survey.restored_image(spec.name):
             image = PinnedImage(pin.image, pin.platforms)
@@ -109,15 +113,21 @@ class ServicePreview:
                 reuse=self.reuse_images,
             )
 
+        earlier = [one] if own and isinstance(one := spec_of(own.spec), WorkloadSpec) else []
+        has_new_build = record.image not in ("", image.reference)
+        left = left_fields(spec, live.spec) - released_fields(spec, earlier, has_new_build=has_new_build)
+
         def compare(service: Service, nodes: Sequence[Node]) -> ServiceChange:
             return service_change(
-                service, spec, swarm.networks, api_version=swarm.api_version, image=image, nodes=nodes
+                service, spec, swarm.networks, api_version=swarm.api_version, image=image, nodes=nodes, left=left
             )
 
         tasks, change = await _live_tasks(swarm.manager, live), compare(live, ())
         replicas = _replicas(live, tasks)
         dirty = await _dirty_tasks(swarm, live, tasks, compare) + max(0, replicas - len(tasks)) * change.restarts
-        is_scaled = spec.mode == "replicated" and not change.recreates
+        is_scaled = (
+            spec.mode == "replicated" and not change.recreates and ("replicas" not in left or is_scheduled(live.spec))
+        )
         is_managed = own is not None and (live.labels.get(UID_LABEL) == own.uid or is_job(live.spec))
         note = _note(live, spec, change, is_taken_back=own is not None and not is_managed, is_pinned=bool(pin))
         hidden |= HiddenValues.of(spec) | HiddenValues(lambda: [values_of_service(live.spec)])
@@ -165,6 +175,14 @@ class ServicePreview:
 
 
 _TAG_MOVED = "the tag points to a new image"
+_COMPLETED = "removed outside skep after it had completed; it runs again only with a new spec or image"
+
+
+def _is_same_job(stored: Spec, spec: WorkloadSpec) -> bool:
+    return isinstance(stored, WorkloadSpec) and (stored.count, origin_of(stored).body) == (
+        spec.count,
+        origin_of(spec).body,
+    )
 
 
 def _containers_of(survey: Survey, spec: WorkloadSpec) -> list[Container]:
@@ -200,9 +218,12 @@ async def _dirty_tasks(
     is_mixed = any(task.template != live.template for task in tasks)
     earlier = {**(await swarm.manager.earlier_specs(live.id) if is_mixed else {}), live.template: live.spec}
     dirty = 0
-    for (template, node), count in Counter((task.template, task.node_id) for task in tasks).items():
+    renewed = {task.id for task in with_earlier_login(live, tasks)}
+    kinds = Counter((task.template, task.node_id, task.id in renewed) for task in tasks)
+    for (template, node, has_earlier_login), count in kinds.items():
         origin = replace(live, spec=earlier.get(template, live.spec))
-        dirty += count * compare(origin, [swarm.nodes[node]] if node in swarm.nodes else []).restarts
+        change = compare(origin, [swarm.nodes[node]] if node in swarm.nodes else [])
+        dirty += count * (change.restarts or (has_earlier_login and change.is_placed_anew))
     return dirty
 
 
@@ -218,7 +239,9 @@ def _note(live: Service, spec: WorkloadSpec, change: ServiceChange, *, is_taken_
         "last deployed outside skep": is_taken_back,
         _TAG_MOVED: has_new_image and running_image(live.spec, origin_of(spec).body) is not None,
         "a new mode removes the service and creates it again": change.recreates,
-        "the job runs again": is_job(live.spec) and change.restarts and not change.recreates,
+        "the job runs again": (is_job(live.spec) or (spec.restart.is_one_shot and bool(spec.count)))
+        and change.restarts
+        and not change.recreates,
     }
     return "; ".join(note for note, applies in notes.items() if applies)
 

@@ -20,15 +20,17 @@ from skep.controller.replica_views import Now
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog
 from skep.controller.revisions import attribution, is_automatic, paused_by
 from skep.controller.stacks.cluster import StackClusters
-from skep.controller.stacks.history import adopts, current_deploy, differs, restored, stack_of, successful
+from skep.controller.stacks.history import adopts, current_deploy, differs, stack_of, successful
+from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.views import with_services
 from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.views import key_view
 from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
-from skep.model.spec import Key
+from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Deploy, Record, ServiceImage
 from skep.model.views import KeyView
+from skep.planner.engine_stacks import with_restart
 from skep.planner.stack_deploy import (
     UP,
     ClusterFacts,
@@ -62,12 +64,14 @@ class WorkloadAccess:
     changed: wakes a workload after a write.
     has_newer_image: whether resolving its tag again would change its image.
     keep_last_failure: saves the output of its failed container, before a rollback removes it.
+    check_rollback: the faults of a stack's stored rollback. Raises NotReadyError while its cluster is unreachable.
     """
 
     views: Callable[[Sequence[SpecDocument]], Awaitable[Sequence[KeyView]]]
     changed: Callable[[Key], None]
     has_newer_image: Callable[[SpecDocument], Awaitable[bool]]
     keep_last_failure: Callable[[str], Awaitable[None]]
+    check_rollback: Callable[[SpecDocument], Awaitable[str]]
 
 
 @dataclass(slots=True)
@@ -79,6 +83,11 @@ class _ClusterCheck:
     facts: ClusterFacts
     at_s: float
     collected: bool = False
+
+
+def _runs_with_deploy(spec: WorkloadSpec) -> bool:
+    """Whether the service is a one-shot that the deploy starts. A scheduler starts one without replicas."""
+    return with_restart(spec).restart.is_one_shot and (bool(spec.count) or spec.mode == "global")
 
 
 class StackReconciler:
@@ -132,6 +141,7 @@ class StackReconciler:
         record = await self._records.read(key)
         await self._event_log.flush()  # the request's events must not wait for a slow cluster
         check = await self._check_cluster(document, record, round)
+        document = await self._checked(document, check)
         if not (record.made_in or check.facts.hold or document.removed):
             record = replace(record, made_in=check.cluster, made_static=self._clusters.is_static(check.cluster))
             await self._records.write(record)
@@ -146,6 +156,7 @@ class StackReconciler:
         plan = await aside([document.spec], partial(plan_stack, facts, self._clock.wall_s()))
         if not facts.succeeded and (plan.failure or plan.ready):
             await self._mark_failed_services(document, plan)
+        document = await self._note_late_failures(document, check.cluster, plan)
         if plan.failure and not (deploy := current_deploy(document)).failed:
             document = await self._catalog.set_deploy(document, replace(deploy, failed=True), self._records.term)
         if plan.failure and not deployed_elsewhere(facts) and await self._roll_back(document, plan.failure):
@@ -201,6 +212,21 @@ class StackReconciler:
         owned = (await self.owned.of(document.key.name)).values()
         reached = [one for one in owned if one.owner and one.owner.generation == document.generation]
         return [(one, await self._records.glance(one.key)) for one in reached]
+
+    async def _checked(self, document: SpecDocument, check: _ClusterCheck) -> SpecDocument:
+        """Make up for the checks of a rollback that was accepted while its cluster was unreachable."""
+        deploy = current_deploy(document)
+        if not deploy.unchecked or check.facts.hold:
+            return document
+        try:
+            faults = await self._workloads.check_rollback(document)
+        except NotReadyError as error:
+            check.facts = ClusterFacts(str(error))
+            return document
+        if faults:
+            check.facts = replace(check.facts, refusal=f"cannot roll back to generation {deploy.restores}: {faults}")
+            return document
+        return await self._catalog.set_deploy(document, replace(deploy, unchecked=False), self._records.term)
 
     async def _facts(self, document: SpecDocument, record: Record, cluster: str, found: ClusterFacts) -> StackFacts:
         owned, deploy = await self.owned.of(document.key.name), current_deploy(document)
@@ -314,6 +340,20 @@ class StackReconciler:
             if is_reached and (state in UP if is_marked else state is ServiceState.FAILED):
                 await self._catalog.set_deploy(workload, Deploy(failed=not is_marked), self._records.term)
 
+    async def _note_late_failures(self, document: SpecDocument, cluster: str, plan: StackPlan) -> SpecDocument:
+        """Record in the history that a one-shot has failed, although the deploy did not wait for its exit."""
+        deploy = current_deploy(document)
+        if document.removed or not deploy.succeeded:
+            return document
+        wanted = wanted_workloads(document.spec, cluster)
+        failed = (name for name, status in plan.services.items() if status.state is ServiceState.FAILED)
+        one_shots = [name for name in failed if _runs_with_deploy(wanted[name])]
+        if set(one_shots) <= set(deploy.failed_later):
+            return document
+        await self._mark_failed_services(document, plan)
+        deploy = replace(deploy, failed_later=tuple(sorted({*deploy.failed_later, *one_shots})))
+        return await self._catalog.set_deploy(document, deploy, self._records.term)
+
     async def _roll_back(self, document: SpecDocument, failure: str) -> bool:
         """Return to the last successful deploy, if that is asked for and possible. A rollback is never rolled back."""
         spec, target = stack_of(document.spec), next(iter(successful(document)), None)
@@ -321,7 +361,7 @@ class StackReconciler:
             return False
         if not differs(target, document, await self._images(document)):
             return False
-        earlier, deploy = restored(target)
+        earlier, deploy = restored(document, target, await self.owned.of(spec.name))
         added = {one.name for one in spec.contents.services} - {one.name for one in earlier.contents.services}
         await asyncio.gather(*(self._workloads.keep_last_failure(f"{spec.name}_{name}") for name in sorted(added)))
         author = Author(AUTHOR, self._clock.wall_s(), f"generation {document.generation} failed: {failure}")

@@ -10,19 +10,23 @@ from skep.controller.revisions import fields
 from skep.controller.stack_services import is_taken_over
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
-from skep.controller.stacks.history import current_deploy, restored, rollback_target, stack_of, summary
+from skep.controller.stacks.history import current_deploy, rollback_target, since_deletion, stack_of, summary
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
+from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import Survey, Surveyor
+from skep.controller.stacks.workloads import OwnedWorkloads
 from skep.controller.workloads import CONTAINERS
 from skep.model.dataclass import dataclass
-from skep.model.errors import Fault, InvalidError, RefusedError, UnavailableError
+from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision
 from skep.model.views import ApplyOptions, ChangeView, ObjectPlanView, PlanView, ServicePlanView, StackPlanView
 from skep.planner import compose_projects, engine_stacks
 from skep.planner.messages import explain_field
+from skep.planner.stack_objects import data_of
+from skep.planner.stack_service import origin_of
 from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 
@@ -71,14 +75,24 @@ class StackRequests:
     async def admit_rollback(self, document: SpecDocument, to: int | None) -> Rollback:
         """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
         outside = await self.outside_deploy(document)
-        spec, deploy = restored(rollback_target(with_revision(document, outside) if outside else document, to))
+        target = rollback_target(with_revision(document, outside) if outside else document, to)
+        spec, deploy = restored(document, target, await OwnedWorkloads(self.catalog).of(document.key.name))
         survey = replace(await self._survey(spec, [spec]), rollback=deploy)
         if faults := list(stack_faults(survey, adopt=False)):
             heading = (
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
             )
             raise RefusedError("\n".join([heading, *map(str, faults)]))
+        deploy = replace(deploy, unchecked=bool(survey.unreachable))
         return Rollback(spec, deploy, await self.plan(survey, ApplyOptions()), outside)
+
+    async def check_rollback(self, document: SpecDocument) -> str:
+        """Why a stored rollback may not start, or "". Raises NotReadyError if the cluster is still unreachable."""
+        spec = stack_of(document.spec)
+        survey = replace(await self._survey(spec, [spec]), rollback=current_deploy(document))
+        if survey.unreachable:
+            raise NotReadyError(survey.unreachable)
+        return "; ".join(map(str, stack_faults(survey, adopt=False)))
 
     async def plan_again(
         self, document: SpecDocument, spec: StackSpec, rollback: Deploy | None, *, is_retry: bool
@@ -120,7 +134,9 @@ class StackRequests:
             await self._remember_logins(spec, options)
             plan = await self.plan(survey, options)
             outside = outside_revision(survey, await self._taken_over(spec.name))
-            deploy = Deploy(changes=tuple(summary(spec.name, plan.stack or StackPlanView())))
+            found = [displaced(survey, one, await self.services.record(one.key)) for one in joining(survey)]
+            changes = tuple(summary(spec.name, plan.stack or StackPlanView()))
+            deploy = Deploy(changes=changes, displaced=tuple(filter(None, found)))
             async with self.objects.staged(survey.spec, cluster, None if survey.unreachable else survey.inventory):
                 stored = await (
                     self.catalog.require(spec.key)
@@ -152,18 +168,32 @@ class StackRequests:
             services = await self.services.plan(survey, resolve=False)
         objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
-        notes = [*reasons, *_notes(survey, before)]
+        notes = [*reasons, *_notes(survey, before), *await self._rerun_notes(survey, services)]
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             notes += [] if is_new else [f"generation {before.generation} is still being deployed"]
         view = StackPlanView(
             services, objects, totals(services), tuple(notes), restores, survey.cluster.kind in CONTAINERS
         )
+        view = replace(view, unreachable=bool(survey.unreachable))
         if before is None or not is_new:
             return PlanView(str(spec.key), "unchanged" if before else "created", stack=view)
         changed = await aside([before.spec, spec], lambda: fields(before.spec, to_json(spec)))
         own = tuple(one for one in changed if _OWN_FIELD.match(one.field))
         return PlanView(str(spec.key), "configured", changed=tuple(map(explain_field, own)), fields=own, stack=view)
+
+    async def _rerun_notes(self, survey: Survey, services: Sequence[ServicePlanView]) -> list[str]:
+        """Name the jobs that a rollback runs again. On an unreachable cluster, any changed one may."""
+        changed = {one.name for one in services if one.change == "configured" and survey.unreachable}
+        changed |= {one.name for one in services if one.restarts or one.change == "created"}
+        jobs = [
+            origin_of(one).service
+            for one in (survey.workloads if survey.rollback else ())
+            if one.name in changed
+            and (one.restart.is_one_shot or (await self.services.record(one.key)).ledger.completed)
+        ]
+        advice = "To exempt one, deploy it with `x-skep: {rollback: keep}`"
+        return [f"the rollback runs these jobs again: {', '.join(jobs)}. {advice}"] if jobs else []
 
     async def _object_plans(
         self, survey: Survey, services: Sequence[ServicePlanView], *, is_new: bool
@@ -201,11 +231,24 @@ def _same_deploy(before: SpecDocument | None, spec: StackSpec, options: ApplyOpt
     return stored if to_json(spec) == before.spec else None
 
 
+def _memory_notes(survey: Survey, before: SpecDocument | None) -> list[str]:
+    """Name the configs and secrets that no successful deploy has sent to the unreachable cluster."""
+    history = since_deletion(before) if before else ()
+    deployed = contents_of([one for one in history if one.deploy and one.deploy.succeeded])
+    known = {(kind, data.deployed_as) for contents in deployed for kind, data in data_of(contents)}
+    sent = ((kind, data) for kind, data in data_of(survey.spec.contents) if data.content is not None)
+    names = ", ".join(f"{kind} {data.name}" for kind, data in sent if (kind, data.deployed_as) not in known)
+    loss = "A restart or a change of leader drops it; then deploy the same files again"
+    return [f"the content of {names} waits only in this server's memory. {loss}"] if names else []
+
+
 def _notes(survey: Survey, before: SpecDocument | None) -> list[str]:
     notes = list(engine_stacks.notes(survey.workloads, survey.cluster)) if survey.cluster.kind in CONTAINERS else []
     notes += compose_projects.notes(survey.new_workloads(), survey.containers)
     if survey.unreachable:
-        notes.append(f"not compared with the cluster, and the deploy waits for it: {survey.unreachable}")
+        waits = "the rollback is checked when it responds" if survey.rollback else "the deploy waits for it"
+        notes.append(f"not compared with the cluster, and {waits}: {survey.unreachable}")
+        notes += _memory_notes(survey, before)
     if before and before.paused and not before.paused.automatic:
         notes.append(f"the stack is paused: services change after `skep stack resume {survey.spec.name}`")
     return notes

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from skep.controller.aside import aside
 from skep.controller.repository import SpecCatalog
-from skep.controller.stacks.history import adopts, stack_of
+from skep.controller.stacks.history import adopts, current_deploy, stack_of
 from skep.controller.workload_index import stack_term
 from skep.model.spec import Key, Kind, StackSpec, WorkloadSpec
 from skep.model.text_cache import while_kept
@@ -33,6 +33,12 @@ def workload_key(stack: str, service: str) -> Key:
     return Key(Kind.WORKLOAD, f"{stack}_{service}")
 
 
+def is_kept(workload: SpecDocument) -> bool:
+    """Whether a rollback of its stack leaves this workload as it is."""
+    spec = None if workload.removed or workload.fault else spec_of(workload.spec)
+    return isinstance(spec, WorkloadSpec) and spec.stack is not None and spec.stack.options.rollback == "keep"
+
+
 class OwnedWorkloads:
     """Finds the stored workloads of a stack."""
 
@@ -55,13 +61,16 @@ class OwnedWorkloads:
             stored = owned.get(name)
             spec = wanted.get(name) or spec_of(owned[name].spec)
             assert isinstance(spec, WorkloadSpec)
+            generation = stored.owner.generation if stored and stored.owner else 0
+            if stored and current_deploy(stack).restores and is_kept(stored):
+                generation = stack.generation  # Writing it again would retry a failed job.
             facts.append(
                 ServiceFacts(
                     name,
                     declared=name in wanted,
                     depends_on=dependencies.get(name, ()),
                     view=views.get(spec.name),
-                    generation=stored.owner.generation if stored and stored.owner else 0,
+                    generation=generation,
                     written_s=stored.history[0].when_s if stored and stored.history else 0.0,
                     created_in=stored.owner.created_in if stored and stored.owner else 0,
                     claims=_claims(spec),

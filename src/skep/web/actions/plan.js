@@ -88,7 +88,9 @@ function addStack(plan, view, stack) {
   if (view.fields.length || !services.length || view.change === "removed") {
     plan.items.push({ name: view.key, change: view.change, fields: view.fields, effects: [] });
   }
-  for (const service of services) plan.items.push({ ...service, effects: [serviceEffect(service), service.note] });
+  for (const service of services) {
+    plan.items.push({ ...service, effects: [serviceEffect(service, stack.unreachable), service.note] });
+  }
   for (const { kind, name, change, fields, note } of stack.objects) {
     if (change !== "unchanged") plan.items.push({ name: `${kind} ${name}`, change, fields, effects: [note] });
   }
@@ -101,8 +103,12 @@ function addStack(plan, view, stack) {
   for (const { change, replicas } of services) if (change === "removed") addTotal(plan, "replica", "remove", replicas);
 }
 
-/** @param {ServicePlanView} service */
-function serviceEffect({ change, restarts, replicas }) {
+/**
+ * @param {ServicePlanView} service
+ * @param {boolean} unreachable
+ */
+function serviceEffect({ change, restarts, replicas }, unreachable) {
+  if (unreachable && (change === "configured" || change === "adopted")) return "Restarts are unknown";
   if (restarts) return `${restarts} of ${counted(replicas, "replica")} to replace`;
   if (change === "orphaned") return "Not in the file. It keeps running until it is pruned";
   if (change === "removed") return `${counted(replicas, "replica")} to remove`;

@@ -570,6 +570,7 @@ export interface StackPlanView {
   notes: Array<string>;
   restores: number;
   plainEngine: boolean;
+  unreachable: boolean;
 }
 
 export interface StackServiceView {

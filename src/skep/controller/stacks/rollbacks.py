@@ -1,0 +1,110 @@
+"""Builds the spec that returns a stack to a revision.
+
+A revision's file is not all that ran. A later deploy may have changed a service that was then an orphan, or that it
+adopted, so each deploy stores these services as it found them.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+
+from skep.controller.services import without_drains
+from skep.controller.stacks.history import stack_of
+from skep.controller.stacks.objects import contents_of
+from skep.controller.stacks.survey import Survey
+from skep.controller.stacks.workloads import is_kept
+from skep.model.engine import PinnedImage
+from skep.model.json import object_at
+from skep.model.spec import StackSpec, WorkloadSpec
+from skep.model.stack import NAMESPACE_LABEL, StackContents, StackService
+from skep.model.state import Deploy, Displaced, Record, Revision, ServiceImage
+from skep.planner.service_spec import UID_LABEL, image_of
+from skep.planner.stack_objects import data_of, external
+from skep.planner.stack_service import body_of, desired_spec, is_job, live_image, origin_of
+from skep.specs.canonical import to_json
+from skep.specs.stack_service import workload_of
+from skep.store.documents import SpecDocument, readable, spec_of
+
+
+def joining(survey: Survey) -> list[WorkloadSpec]:
+    """The services of a request that the stack's newest file does not have."""
+    before = survey.before
+    if before is None or before.removed or before.fault:
+        return []
+    declared = {one.name for one in stack_of(before.spec).contents.services}
+    return [one for one in survey.workloads if origin_of(one).service not in declared]
+
+
+def displaced(survey: Survey, wanted: WorkloadSpec, record: Record) -> Displaced | None:
+    """What runs under the name of a joining service, if anything. `record` belongs to its workload."""
+    own, live, name = survey.own_workload(wanted.name), survey.services.get(wanted.name), origin_of(wanted).service
+    if own and not own.fault and (live is None or is_job(live.spec) or live.labels.get(UID_LABEL) == own.uid):
+        pin = ServiceImage(name, record.image_spec, record.image, record.image_id, record.platforms)
+        return Displaced(name, own.spec, pin if record.image else None)
+    if live is None:
+        return None
+    networks = {one.name: one.id for one in survey.inventory.objects.values() if one.kind == "network"}
+    body, image = body_of(without_drains(live).spec, networks), live_image(live.spec)
+    body = {**body, "Labels": {**object_at(body, "Labels"), NAMESPACE_LABEL: survey.spec.name}}
+    found = workload_of(StackService(name, body, options=origin_of(wanted).options), survey.spec.name, "")
+    return Displaced(name, to_json(found), ServiceImage(name, image_of(body), image.reference, "", image.platforms))
+
+
+def restored(document: SpecDocument, target: Revision, owned: Mapping[str, SpecDocument]) -> tuple[StackSpec, Deploy]:
+    """The spec and deploy that return to a revision. They remove only the services that were added since.
+
+    `owned` are the stack's workloads, by service.
+    """
+    spec, running = stack_of(target.spec), {name: one for name, one in owned.items() if not (one.removed or one.fault)}
+    services = {one.name: one for one in spec.contents.services}
+    images = {one.service: one for one in (target.deploy.images if target.deploy else ())}
+    for one in _displaced_since(document, target):
+        if one.service in running:
+            services[one.service] = _service_of(one.workload)
+            images |= {one.service: one.image} if one.image else {}
+    for name in (name for name, workload in running.items() if is_kept(workload)):
+        services[name] = _service_of(running[name].spec)
+        images.pop(name, None)
+        services = {other: _independent_of(name, one) for other, one in services.items()}
+    contents = replace(spec.contents, services=tuple(services[name] for name in sorted(services)))
+    contents = _with_objects(contents, contents_of(document.history))
+    deploy = Deploy(restores=target.generation, images=tuple(images.values()))
+    return replace(spec, prune=False, contents=contents), deploy
+
+
+def _displaced_since(document: SpecDocument, target: Revision) -> Iterator[Displaced]:
+    """The first deploy after `target` that has a service tells whether it existed before, and with which spec."""
+    seen = {one.name for one in stack_of(target.spec).contents.services}
+    for revision in reversed(readable(document.history)):
+        if revision.generation > target.generation:
+            yield from (one for one in (revision.deploy or Deploy()).displaced if one.service not in seen)
+            seen.update(one.name for one in stack_of(revision.spec).contents.services)
+
+
+def _service_of(workload: bytes) -> StackService:
+    """A stored workload as a service with its current count."""
+    spec = spec_of(workload)
+    assert isinstance(spec, WorkloadSpec)
+    origin = origin_of(spec)
+    body = desired_spec(spec, PinnedImage(image_of(origin.body)))
+    return StackService(origin.service, body, (), origin.engine_only, origin.options)
+
+
+def _independent_of(kept: str, service: StackService) -> StackService:
+    """A kept service is not deployed, so nothing waits for it."""
+    return replace(service, depends_on=tuple(one for one in service.depends_on if one.service != kept))
+
+
+def _with_objects(contents: StackContents, history: Sequence[StackContents]) -> StackContents:
+    """Declare the stack's own networks, configs and secrets that only the added services use."""
+    used = external(contents)
+    networks = {str(body["Name"]): body for one in reversed(history) for body in one.networks}
+    networks = {name: body for name, body in networks.items() if ("network", name) in used}
+    networks |= {str(body["Name"]): body for body in contents.networks}
+    versions = [(kind, data) for one in history for kind, data in data_of(one) if (kind, data.deployed_as) in used]
+    named = sorted({(kind, data.name): data for kind, data in (*versions, *data_of(contents))}.items())
+    return replace(
+        contents,
+        networks=tuple(networks[name] for name in sorted(networks)),
+        configs=tuple(data for (kind, _), data in named if kind == "config"),
+        secrets=tuple(data for (kind, _), data in named if kind == "secret"),
+    )
