@@ -358,6 +358,10 @@ class FrontDouble:
         self._ask(who, why)
         return NodeChangeView(NODE, not dry_run)
 
+    async def accept_swarm(self, cluster: str, swarm_id: str, who: str, why: str = "") -> ClusterView:
+        self._ask(who, why)
+        return ClusterView(cluster, "swarm", "settings")
+
     async def export_cluster(self, name: str) -> ExportView:
         self._ask()
         return ExportView(name, "# no nodes\n")

@@ -30,6 +30,7 @@ def _clusters(front: FrontDouble) -> None:
         ("cluster-ls", ("cluster", "ls")),
         ("cluster-describe", ("cluster", "describe", "three")),
         ("cluster-describe-new", ("cluster", "describe", "new")),
+        ("cluster-accept", ("cluster", "accept", "prod", "8x1k")),
         ("recover", ("recover", "managers")),
         ("recover-yes", ("recover", "managers", "--from", "10.20.0.12", "--yes")),
     ],

@@ -1,6 +1,9 @@
 """An endpoint of a cluster in the settings turns out to manage another Swarm."""
 
+import pytest
+
 from skep.model.engine import StaticCluster
+from skep.model.errors import RefusedError
 from skep.model.overview import Attention
 from tests.fakes.swarm import SimSwarm
 from tests.sim.controller import Simulation, simulation, workload
@@ -40,5 +43,43 @@ def test_a_server_that_starts_while_only_a_stray_manager_responds_waits() -> Non
             sim.world.alone["e1"] = away
             await sim.converged(120)
         assert (services(swarm), services(stray)) == (2, 0)
+
+    run(main)
+
+
+def test_a_swarm_that_is_replaced_under_a_running_server_gets_nothing_until_it_is_accepted() -> None:
+    async def main() -> None:
+        sim, _ = two_endpoints()
+        async with sim.running() as core:
+            await sim.apply(workload(count=1))
+            await sim.converged(120)
+            new = rebuild(sim, "e1")
+            await sim.clock.sleep(2)
+            await core.views(fresh=True)  # before the next probe
+            await sim.clock.sleep(300)
+            assert services(new) == 0
+            await core.accept_swarm("prod", new.id, "ann")
+            await sim.converged(120)
+        async with sim.running():
+            await sim.apply(workload("api", 1))
+            await sim.converged(120)
+        assert services(new) == 2
+
+    run(main)
+
+
+@pytest.mark.parametrize(
+    ("named", "error"),
+    [("stray", "would run twice"), ("own", "already"), ("typo", "no engine of cluster prod manages")],
+)
+def test_accepting_is_refused_unless_the_swarm_has_replaced_the_previous_one(named: str, error: str) -> None:
+    async def main() -> None:
+        sim, swarm = two_endpoints()
+        async with sim.running() as core:
+            await sim.apply(workload(count=1))
+            await sim.converged(120)
+            ids = {"stray": rebuild(sim, "e2").id, "own": swarm.id, "typo": "x"}
+            with pytest.raises(RefusedError, match=error):
+                await core.accept_swarm("prod", ids[named], "ann")
 
     run(main)

@@ -140,6 +140,13 @@ class DrainBody(ActivateBody):
     force: bool = False
 
 
+class AcceptBody(Body):
+    """swarm: the ID of the new Swarm. why: a reason, shown in events."""
+
+    swarm: str
+    why: Why = ""
+
+
 class RecoverBody(Body):
     """manager: the manager to recover from, as named in the list of clusters; defaults to the only surviving one.
     confirmed: run the recovery instead of previewing it. why: a reason, shown in events."""

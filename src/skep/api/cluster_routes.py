@@ -2,7 +2,7 @@
 
 from fastapi import APIRouter, Request
 
-from skep.api.bodies import ActivateBody, DrainBody, RecoverBody, StrictRoute
+from skep.api.bodies import AcceptBody, ActivateBody, DrainBody, RecoverBody, StrictRoute
 from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.schemas import answer, answers
@@ -33,6 +33,17 @@ def clusters_router(front: ControlPlaneApi) -> APIRouter:
     async def export(name: str) -> ExportView:
         """Describe a Swarm's nodes as groups of hosts."""
         return await front.export_cluster(name)
+
+    @router.post(
+        "/{name}/accept",
+        response_model=answer(ClusterView),
+        operation_id="accept_swarm",
+        tags=["clusters"],
+        responses=problems(404, 409, 415, 502),
+    )
+    async def accept(name: str, body: AcceptBody, request: Request) -> ClusterView:
+        """Run a cluster's workloads and stacks on the Swarm that has replaced the remembered one."""
+        return await front.accept_swarm(name, body.swarm, who(request), body.why)
 
     @router.post(
         "/{name}/recover",

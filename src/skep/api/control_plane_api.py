@@ -201,6 +201,9 @@ class ControlPlaneApi(Protocol):
     async def clusters(self) -> tuple[ClusterView, ...]:
         """The last known state of all clusters, whether configured in the settings or formed by manager groups."""
 
+    async def accept_swarm(self, cluster: str, swarm_id: str, who: str, why: str = "") -> ClusterView:
+        """Run the objects of a cluster in the settings on the Swarm that has replaced the remembered one."""
+
     async def export_cluster(self, name: str) -> ExportView:
         """A Swarm's nodes as groups of hosts, for `apply` with `adopt`."""
 

@@ -610,6 +610,14 @@ COMMANDS = (
     Command("activate", "nodes:activate", NODE, NODE_CLUSTER, WHY_FOR_EVENT, OUTPUT),
     *_volume_commands(),
     Command("cluster ls", "status:cluster_ls", OUTPUT),
+    Command(
+        "cluster accept",
+        "status:cluster_accept",
+        Parameter("name", metavar="NAME", completes="cluster"),
+        Parameter("swarm", metavar="SWARM_ID"),
+        WHY_FOR_EVENT,
+        OUTPUT,
+    ),
     Command("cluster export", "status:cluster_export", Parameter("name", metavar="NAME", completes="cluster")),
     Command(
         "cluster describe", "status:cluster_describe", Parameter("name", metavar="NAME", completes="cluster"), OUTPUT

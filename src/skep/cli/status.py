@@ -74,6 +74,20 @@ def cluster_describe(client: Client, name: str, form: str) -> None:
     emit(cluster, form, lambda: [*_description(cluster), *_node_lines(cluster)])
 
 
+def cluster_accept(client: Client, name: str, swarm: str, why: str, form: str) -> None:
+    """Run a cluster's workloads and stacks on a new Swarm.
+
+    skep remembers the ID of each Swarm in its settings, and waits if only another one responds. `skep status` then
+    prints this command with the new ID. Volumes and secrets do not move to the new Swarm.
+
+    \b
+    Example:
+      skep cluster accept prod 8x1kq3v0m2ehw7n4c5dzr9tfa
+    """
+    view = client.post(f"/v1/clusters/{quoted(name)}/accept", {"swarm": swarm, "why": why})
+    emit(view, form, lambda: [plain(f"Cluster {name} is now Swarm {swarm}. skep creates its services there.")])
+
+
 def cluster_export(client: Client, name: str) -> None:
     """Print a Swarm's nodes as groups of hosts.
 

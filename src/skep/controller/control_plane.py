@@ -904,6 +904,18 @@ class ControlPlane:
             self._world.wakeups.cluster_changed(cluster)
         return RecoveryView(cluster, survivor.name, survivor.managers, group, confirmed)
 
+    async def accept_swarm(self, cluster: str, swarm_id: str, who: str, why: str = "") -> ClusterView:
+        """Run the cluster's objects on another Swarm. Stacks are deployed again, so that `depends_on` holds."""
+        records = self._require_records()
+        await self._world.clusters.accept(cluster, swarm_id)
+        self._event_log.report(f"cluster/{cluster}", "Accepted", f"Swarm {swarm_id} {attribution(who, why)}")
+        for stack in await self._catalog.list(Kind.STACK):
+            if records.made_in(stack.key) == cluster and not (stack.removed or stack.fault):
+                await self._commands.retry(stack.key, who, why or f"cluster {cluster} is a new Swarm")
+        await self._event_log.flush()
+        self._world.wakeups.cluster_changed(cluster)
+        return await self._cluster_view(cluster)
+
     async def export_cluster(self, name: str) -> ExportView:
         world = self._world
         groups = {node.id: node.group for node in (await self._nodes.list(name)).nodes}

@@ -1,6 +1,11 @@
 // biome-ignore-all format: generated
 // The objects of the HTTP API. Generated from OpenAPI by `python -m tests.web.schema`: do not edit.
 
+export interface AcceptBody {
+  swarm: string;
+  why?: string;
+}
+
 export interface ActionView {
   kind: string;
   reason: string;
