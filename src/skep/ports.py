@@ -214,11 +214,14 @@ class Engine(Protocol):
     async def remove_data(self, data: ClusterObject) -> None:
         """Succeeds if the config or secret is missing. ConflictError while a service uses it."""
 
-    async def pin_image(self, image: str, login: str | None = None) -> PinnedImage | None:
-        """The digest and platforms that the Docker CLI would deploy; None if no registry provides the image."""
+    async def pin_image(self, image: str, login: str | None = None, *, insist: bool = False) -> PinnedImage | None:
+        """The digest and platforms that the Docker CLI would deploy. Fails like `resolve_digest`."""
 
-    async def resolve_digest(self, image: str) -> str | None:
-        """The registry's current `name@sha256:…`; None if no registry provides it."""
+    async def resolve_digest(self, image: str, *, insist: bool = False) -> str | None:
+        """The registry's current `name@sha256:…`; None if it has no such image. RegistryError if it does not tell.
+
+        `insist`: wait for the registry even if the engine's copy may be a local build.
+        """
 
     # Containers, images, networks and volumes of this one engine.
     async def containers(self, labels: Mapping[str, str]) -> Sequence[Container]:

@@ -12,6 +12,7 @@ import pytest
 from skep.docker.node_image import EXAMPLE_IMAGE
 from skep.model.engine import DataVolume
 from skep.model.errors import ConflictError, InvalidError, NotFoundError, RejectedError, UnavailableError
+from skep.model.lookups import LookupFailure, RegistryError
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, body, name
 
 # --- volumes, networks, images ----------------------------------------------------------------------------
@@ -94,8 +95,10 @@ async def images_travel_from_engine_to_engine(bed: Bed) -> None:
 
 async def what_no_registry_gives_is_not_pulled(bed: Bed) -> None:
     assert not await bed.worker.pull_image("localhost:9/skep/is-not-there:1", timeout_s=5)
-    assert await bed.worker.resolve_digest("localhost:9/skep/is-not-there:1") is None
-    assert await bed.worker.pin_image("localhost:9/skep/is-not-there:1") is None
+    for look_up in (bed.worker.resolve_digest, bed.worker.pin_image):
+        with pytest.raises(RegistryError) as caught:
+            await look_up("localhost:9/skep/is-not-there:1")
+        assert caught.value.failure is LookupFailure.SILENT
 
 
 async def an_image_is_asked_for_by_name_or_id(bed: Bed) -> None:

@@ -13,6 +13,7 @@ from skep.controller.containers import ContainerActuator
 from skep.controller.engines import StaticClusters
 from skep.controller.ownership import Lives, OwnerProbes
 from skep.model.engine import Container, EngineInfo, Image, StaticCluster
+from skep.model.lookups import LookupFailure
 from skep.model.plan import ActionKind, Reason
 from skep.model.spec import WorkloadSpec
 from skep.model.state import Entry, Limits, Observed, Phase, Record
@@ -41,6 +42,7 @@ class Lab:
         self.clock = SimClock()
         self.kernel = Kernel(self.clock, Random(1), Faults(), QUICK)
         self.registry: dict[str, str] = {}
+        self.registry_failure: LookupFailure | None = None
         self.hosts = {n: Host(n, f"10.0.0.{i}", self.kernel, images={IMAGE: "sha256:1"}) for i, n in enumerate(names)}
         for host in self.hosts.values():
             host.boot()
@@ -143,7 +145,7 @@ class LabEngine(FakeEngine):
         await self._refused("image")
         return await super().image(image)
 
-    async def resolve_digest(self, image: str) -> str | None:
+    async def resolve_digest(self, image: str, *, insist: bool = False) -> str | None:
         await self._refused("digest")
         return await super().resolve_digest(image)
 

@@ -6,9 +6,10 @@ from typing import cast
 
 import pytest
 
-from skep.controller.image_digests import image_held, local_image, pin, pin_on_swarm
+from skep.controller.image_digests import confirmed, image_held, pin, pin_on_swarm, unresolved
 from skep.model.engine import Image, PinnedImage
 from skep.model.images import alias
+from skep.model.lookups import LookupFailure, RegistryError
 from skep.model.state import Record
 from skep.ports import Engine
 from tests.controller.lab import WEB, document_of
@@ -29,7 +30,7 @@ class Manager:
     async def image(self, image: str) -> Image | None:
         return self.held
 
-    async def resolve_digest(self, image: str) -> str | None:
+    async def resolve_digest(self, image: str, *, insist: bool = False) -> str | None:
         self.asked.append(image)
         return next(iter(self.registry), None)
 
@@ -66,12 +67,41 @@ async def test_no_registry_is_asked_about_an_image_copied_to_all_nodes(
 
 @pytest.mark.parametrize(("registry", "expected"), [([], TAG), ([PUSHED], TAG), ([f"{TAG}@{ID}"], f"{TAG}@{ID}")])
 async def test_a_containerd_digest_counts_only_if_a_registry_knows_it(registry: list[str], expected: str) -> None:
-    held = await local_image(cast("Engine", Manager(IN_CONTAINERD, registry)), TAG)
-    assert held is not None
+    held = await confirmed(cast("Engine", Manager(IN_CONTAINERD, registry)), TAG, IN_CONTAINERD)
     assert image_held(TAG, [held]) == expected
 
 
-@pytest.mark.parametrize(("digest", "expected"), [(ID, f"{TAG}@{ID}"), ("sha256:0", ID)], ids=["same", "rebuilt"])
-def test_a_pinned_containerd_digest_stays_until_the_tag_moves(digest: str, expected: str) -> None:
-    record = Record(WEB.key, image=f"{TAG}@{digest}", image_spec=TAG)
-    assert pin(document_of(), record, TAG, None, [IN_CONTAINERD]).image == expected
+SILENCE = RegistryError(LookupFailure.SILENT, "no response")
+
+
+@pytest.mark.parametrize("told", [None, SILENCE], ids=["missing", "silent"])
+@pytest.mark.parametrize(
+    ("why", "before", "held", "expected"),
+    [
+        ("a pulled copy may be older than the running build", PUSHED, Image(ID, ("web@sha256:8",)), PUSHED),
+        ("so may any copy in the containerd store", PUSHED, IN_CONTAINERD, PUSHED),
+        ("a loaded image replaces a pulled one", PUSHED, Image(ID), ID),
+        ("a rebuild in the containerd store", TAG, IN_CONTAINERD, ID),
+    ],
+)
+def test_a_failed_lookup_releases_only_local_builds(
+    why: str, before: str, held: Image, expected: str, told: RegistryError | None
+) -> None:
+    record = Record(WEB.key, image=before, image_spec=TAG)
+    assert pin(document_of(), record, TAG, told, [held]).image == expected
+
+
+@pytest.mark.parametrize(
+    ("why", "told", "running", "held", "is_reported"),
+    [
+        ("a local build needs no registry", SILENCE, TAG, [Image(ID)], False),
+        ("the registry confirms that it is local", None, TAG, [IN_CONTAINERD], False),
+        ("the containerd store may have pulled it", SILENCE, TAG, [IN_CONTAINERD], True),
+        ("the registry provided the running build", SILENCE, PUSHED, [Image(ID)], True),
+        ("nobody has it", None, "", [], True),
+    ],
+)
+def test_a_failed_lookup_is_reported_unless_the_image_is_local(
+    why: str, told: RegistryError | None, running: str, held: list[Image], is_reported: bool
+) -> None:
+    assert (unresolved(TAG, told, running, held) is not None) == is_reported

@@ -9,6 +9,7 @@ from skep.docker.engine import DockerEngine
 from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
+from skep.model.lookups import RegistryError
 from tests.conditions import until
 from tests.engines.host import HostEngine
 from tests.engines.machines import open_machines, spec
@@ -63,7 +64,8 @@ async def test_what_an_engine_refuses(ready: DockerEngine) -> None:
     with pytest.raises(UnavailableError, match="not a swarm manager"):
         await ready.nodes()
     assert not await ready.pull_image("nobody/has-this:1", timeout_s=20)
-    assert await ready.resolve_digest("nobody/has-this:1") is None
+    with pytest.raises(RegistryError, match=r"docker\.io does not respond"):
+        await ready.resolve_digest("nobody/has-this:1")
 
 
 async def test_events_from_the_subscription_on(ready: DockerEngine) -> None:

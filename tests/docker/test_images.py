@@ -7,12 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from skep.docker import engine as engine_module
+from skep.docker import lookups
 from skep.docker.decode import pull_kind
 from skep.docker.engine import DockerEngine
 from skep.docker.routes import Access
 from skep.model.engine import Image
 from skep.model.errors import NoImageError, UnavailableError
+from skep.model.lookups import LookupFailure, RegistryError
 from tests.fakes.http_server import Answer, say, serving
 
 IMAGE = "registry.example.com/team/web:1"
@@ -154,6 +155,8 @@ PLATFORMS = [
     {"os": "unknown", "architecture": "unknown"},
 ]
 MANIFEST = {"Descriptor": {"digest": "sha256:2"}, "Platforms": PLATFORMS}
+IN_CONTAINERD = {**HELD, "RepoDigests": ["web@sha256:1"]}
+BOTH = ["linux/amd64", "linux/arm"]
 
 
 @pytest.mark.parametrize(
@@ -165,6 +168,8 @@ MANIFEST = {"Descriptor": {"digest": "sha256:2"}, "Platforms": PLATFORMS}
             {"images": {**HELD, "RepoDigests": ["web@sha256:2"]}, "distribution": MANIFEST},
             ["linux/amd64", "linux/arm"],
         ),
+        ("it was pulled into the containerd store", {"images": IN_CONTAINERD, "distribution": MANIFEST}, BOTH),
+        ("it was built in the containerd store", {"images": IN_CONTAINERD}, ["linux/arm64"]),
         ("only the registry has it", {"distribution": MANIFEST}, ["linux/amd64", "linux/arm"]),
         ("it was pulled, and no registry answers", {"images": {**HELD, "RepoDigests": ["web@sha256:2"]}}, []),
     ],
@@ -198,7 +203,7 @@ async def test_an_image_is_pinned_with_the_platforms_that_the_docker_cli_writes(
 
     async def answer(head: str, writer: asyncio.StreamWriter) -> None:
         heads.append(head)
-        await say(writer, json.dumps(manifest).encode(), "200 OK")
+        await say(writer, json.dumps(manifest | HELD).encode(), "200 OK")
 
     async with serving(tmp_path / "s", answer) as endpoint:
         engine = DockerEngine(endpoint)
@@ -222,31 +227,73 @@ TIMED_OUT = "dial tcp: lookup registry.example.com on 127.0.0.11:53: read udp: i
 
 
 @pytest.mark.parametrize(
-    ("digests", "error", "questions"),
-    [([], "", 0), ([], TIMED_OUT, 1), ([], "denied", 2), (["web@sha256:2"], TIMED_OUT, 2)],
-    ids=["no response", "no name server", "a refusal", "a pulled image"],
+    ("image", "status", "message", "expected"),
+    [
+        (IMAGE, 404, "manifest unknown", "missing"),
+        (IMAGE, 500, 'Head "http://r/v2/team/web/manifests/1": no basic auth credentials', "refused"),
+        (IMAGE, 401, "unauthorized: authentication required", "refused"),
+        (IMAGE, 403, "denied: denied", "refused"),
+        ("team/web:1", 403, "denied: requested access to the resource is denied", "refused"),
+        ("web:1", 403, "denied: requested access to the resource is denied", "missing"),
+        (IMAGE, 429, "toomanyrequests: toomanyrequests", "failing"),
+        (IMAGE, 500, "received unexpected HTTP status: 503 Service Unavailable", "failing"),
+        (IMAGE, 500, "received unexpected HTTP status: 504 Gateway Timeout", "failing"),
+        (IMAGE, 500, 'Get "http://r/v2/": dial tcp 127.0.0.1:5001: connect: connection refused', "silent"),
+        (IMAGE, 500, TIMED_OUT, "silent"),
+    ],
+)
+def test_the_failures_of_a_lookup_are_told_apart(image: str, status: int, message: str, expected: str) -> None:
+    assert lookups.failure_of(image, status, message) == LookupFailure(expected)
+
+
+async def test_an_engine_that_hangs_up_is_no_silent_registry(tmp_path: Path) -> None:
+    async def answer(head: str, writer: asyncio.StreamWriter) -> None:
+        if "/images/" in head:
+            await say(writer, json.dumps(HELD).encode())
+        writer.close()
+
+    async with serving(tmp_path / "s", answer) as endpoint:
+        engine = DockerEngine(endpoint)
+        with pytest.raises(UnavailableError):
+            await engine.resolve_digest(IMAGE)
+        await engine.close()
+
+
+@pytest.mark.parametrize(
+    ("digests", "error", "insist", "questions"),
+    [
+        ([], "", False, 0),
+        (["web@sha256:1"], TIMED_OUT, False, 1),
+        (["web@sha256:1"], TIMED_OUT, True, 2),
+        ([], "", True, 1),
+        (["web@sha256:1"], "denied", False, 2),
+        (["web@sha256:2"], TIMED_OUT, False, 2),
+    ],
+    ids=["built", "containerd store", "containerd store, insisting", "built, insisting", "a refusal", "pulled"],
 )
 async def test_a_silent_registry_is_not_asked_again_about_local_images(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, digests: list[str], error: str, questions: int
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, digests: list[str], error: str, insist: bool, questions: int
 ) -> None:
     answered, over = [], asyncio.Event()
 
     async def answer(head: str, writer: asyncio.StreamWriter) -> None:
-        if "/images/" in head:
+        if "/distribution/" not in head:
             await say(writer, json.dumps(HELD | {"RepoDigests": digests}).encode())
         elif error:
             answered.append(head)
+            await asyncio.sleep(2 * lookups.BUILT_PATIENCE_S)
             await say(writer, json.dumps({"message": error}).encode(), "500 Internal Server Error")
         else:
             await over.wait()
 
+    monkeypatch.setattr(lookups, "BUILT_PATIENCE_S", 0.01)
     async with serving(tmp_path / "s", answer) as endpoint:
         engine = DockerEngine(endpoint)
-        monkeypatch.setattr(engine_module, "HELD_PATIENCE_S", 600 if error else 0.01)
-        assert await engine.resolve_digest(IMAGE) is None
+        with pytest.raises(RegistryError):
+            await engine.resolve_digest(IMAGE)
         error = error or "denied"
-        monkeypatch.setattr(engine_module, "HELD_PATIENCE_S", 600)
-        assert await engine.pin_image("registry.example.com/other:1") is None
+        with pytest.raises(RegistryError):
+            await engine.pin_image("registry.example.com/other:1", insist=insist)
         over.set()
         await engine.close()
     assert len(answered) == questions

@@ -13,6 +13,7 @@ import pytest
 from skep.docker.engine import DockerEngine
 from skep.docker.routes import Access
 from skep.model.errors import NoImageError, RejectedError
+from skep.model.lookups import RegistryError
 from tests.engines import registry
 from tests.engines.host import HostEngine
 
@@ -73,12 +74,14 @@ async def test_without_the_password_it_is_refused(host_engine: HostEngine, tmp_p
     async with shown(host_engine, tmp_path, password) as engine:
         with pytest.raises(RejectedError, match=r"could not pull image .*(no basic auth|unauthorized)"):
             await engine.fetch_image(IMAGE)
-        assert await engine.resolve_digest(IMAGE) is None
+        with pytest.raises(RegistryError, match=f"{SERVER} refuses the login"):
+            await engine.resolve_digest(IMAGE)
 
 
 async def test_what_the_registry_does_not_have_is_refused_in_its_words(host_engine: HostEngine, tmp_path: Path) -> None:
     async with shown(host_engine, tmp_path, "s3cr3t") as engine:
         with pytest.raises(RejectedError, match="manifest unknown"):
             await engine.fetch_image(f"{SERVER}/team/other:1")
+        assert await engine.resolve_digest(f"{SERVER}/team/other:1") is None
         with pytest.raises(NoImageError, match="connection refused"):
             await engine.fetch_image("127.0.0.1:5001/team/other:1")

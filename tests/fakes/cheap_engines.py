@@ -59,7 +59,7 @@ class CheapEngine:
         self._count("image")
         return Image(DIGEST, (f"{image.partition(':')[0]}@{DIGEST}",))
 
-    async def resolve_digest(self, image: str) -> str:
+    async def resolve_digest(self, image: str, *, insist: bool = False) -> str:
         self._count("resolve_digest")
         return f"{image}@{DIGEST}"
 

@@ -18,6 +18,7 @@ from skep.model.engine import (
 from skep.model.errors import Fault, InvalidError, NotFoundError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest
 from skep.model.json import JsonObject
+from skep.model.lookups import LookupFailure, RegistryError
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
 from skep.model.state import Role
 from tests.fakes.engine_calls import SCHEME, Filters, Net
@@ -240,12 +241,14 @@ class FakeEngine(LocalCalls):
     async def remove_data(self, data: ClusterObject) -> None:
         await self._manage(f"remove {data.kind}", lambda swarm: swarm.objects.remove(data.kind, data.id))
 
-    async def pin_image(self, image: str, login: str | None = None) -> PinnedImage | None:
+    async def pin_image(self, image: str, login: str | None = None, *, insist: bool = False) -> PinnedImage | None:
         reference = await self.resolve_digest(image)
         return PinnedImage(reference, ("linux/amd64",)) if reference else None
 
-    async def resolve_digest(self, image: str) -> str | None:
+    async def resolve_digest(self, image: str, *, insist: bool = False) -> str | None:
         await self._reach()
+        if failure := LookupFailure.SILENT if image.startswith("localhost:9/") else self._net.registry_failure:
+            raise RegistryError(failure, f"could not look up {image}: the registry is {failure}")
         digest = self._net.registry.get(image)
         return image if "@" in image else f"{image}@{digest}" if digest else None
 

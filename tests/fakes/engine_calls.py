@@ -5,6 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol, TypeVar
 
 from skep.model.errors import UnavailableError
+from skep.model.lookups import LookupFailure
 from tests.fakes.host import Host
 from tests.fakes.kernel import Kernel
 
@@ -21,6 +22,10 @@ class Net(Protocol):
     @property
     def registry(self) -> Mapping[str, str]:
         """Images that a registry would answer for, with their digests."""
+
+    @property
+    def registry_failure(self) -> LookupFailure | None:
+        """How every lookup fails, if it does."""
 
     def host(self, name: str) -> Host | None: ...
     def host_at(self, address: str) -> Host | None: ...

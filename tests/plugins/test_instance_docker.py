@@ -2,15 +2,19 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from pathlib import Path
 
 import pytest
 
-from skep.docker.node_image import EXAMPLE_IMAGE, build_example_image
+from skep.docker.engine import DockerEngine
+from skep.docker.node_image import EXAMPLE_IMAGE, NodeImages, build_example_image
 from skep.model.errors import ConflictError, InvalidError, RejectedError
 from skep.model.json import RawJson
 from skep.model.state import Life
 from tests.conditions import until
+from tests.engines.debian import engine_programs
 from tests.engines.host import HostEngine
+from tests.engines.host import host_engine as new_engine
 from tests.engines.machines import Machines, open_machines, spec
 
 pytestmark = pytest.mark.docker
@@ -260,3 +264,21 @@ async def test_a_machine_that_ends_while_it_starts_says_its_last_words(machines:
     with pytest.raises(RejectedError, match=r"exited during startup: .*dockerd"):
         await machines.plugin.boot(spec("one", Image=EXAMPLE_IMAGE))
     assert list(await machines.plugin.describe({})) == []
+
+
+@pytest.mark.slow
+async def test_a_build_whose_id_the_host_does_not_know_is_copied_from_another_machine(tmp_path: Path) -> None:
+    with new_engine(containerd_store=engine_programs(tmp_path)) as host:
+        engine = DockerEngine(host.endpoint)
+        node = await NodeImages(engine, pull_timeout_s=5).ensure()
+        await build_example_image(engine)
+        await engine.close()
+        async with open_machines(host, node) as made:
+            first, second = await started(made, "one"), await started(made, "two")
+            await made.plugin.load_images(first, [EXAMPLE_IMAGE])
+            build = (await made.inner(first).image_ids())[EXAMPLE_IMAGE]
+            assert build not in await made.docker("images", "--no-trunc", "--quiet")
+            assert await made.plugin.outdated_images(second, [build]) == [build]
+            await made.plugin.load_images(second, [build])
+            assert await made.inner(second).image(build)
+            assert await made.plugin.outdated_images(second, [build]) == []

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from random import Random
 
+from skep.model.lookups import LookupFailure
 from skep.ports import Clock
 from tests.fakes.engine import FakeEngine, FakeEngines
 from tests.fakes.host import Host
@@ -24,6 +25,7 @@ class World:
     ) -> None:
         self.kernel = Kernel(clock, random, faults or Faults(), timings or Timings())
         self.registry: dict[str, str] = {}
+        self.registry_failure: LookupFailure | None = None
         self.alone: dict[str, AloneHost] = {}
         self.behaviours: dict[str, Behaviour] = {}
         self._machines = Machines(self.kernel)

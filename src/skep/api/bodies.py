@@ -70,10 +70,11 @@ class ApplyBody(Body):
 
 
 class PlanBody(Body):
-    """Files to preview. adopt, resolve and kind work as in apply. cachedImages: for stacks, reuse the registry
-    responses of the last five minutes' plans."""
+    """Files to preview. adopt, resolve, kind and registryAuth work as in apply. cachedImages: for stacks, reuse the
+    registry responses of the last five minutes' plans."""
 
     files: Files
+    registry_auth: dict[str, dict[str, str]] = Field(default_factory=dict)
     adopt: bool = False
     resolve: bool = False
     kind: KindName | None = None

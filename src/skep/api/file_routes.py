@@ -36,7 +36,9 @@ def files_router(front: ControlPlaneApi, reading: FileParser) -> APIRouter:
 
     @router.post("/plan", response_model=answers(PlanView), operation_id="plan")
     async def plan(body: PlanBody, large: Large = False) -> tuple[PlanView, ...]:
-        options = ApplyOptions(_kind(body.kind), body.adopt, body.resolve, cached_images=body.cached_images)
+        options = ApplyOptions(
+            _kind(body.kind), body.adopt, body.resolve, logins=body.registry_auth, cached_images=body.cached_images
+        )
         return await front.plan(await reading.read(_texts(body.files)), options)
 
     @router.post("/check", response_model=list[str], operation_id="check")

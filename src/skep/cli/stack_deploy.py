@@ -76,7 +76,7 @@ def deploy(
     check_detach(detach, wait)
     file = _request_file(split_commas(names), StackFlags(name, **flags))
     body: dict[str, Any] = {"files": [file]}
-    if with_registry_auth and not dry_run:
+    if with_registry_auth:
         stack = read_json(file["text"].encode())
         body["registryAuth"] = {stack["Name"]: _logins(stack)}
     store(client, body, dry_run, adopt, if_generation, why, wait, timeout_s, form, quiet=quiet)

@@ -38,6 +38,9 @@ REASON_STATES = {"Paused": "Paused", "DeployedElsewhere": "TakenOver"}
 WITHOUT_REASON = ("CrashLooping", "Waiting")
 """States whose reason adds nothing to the message."""
 
+REMARKS = ("ImageMissing", "ImageUnresolved")
+"""Conditions that an object shows although it is Ready."""
+
 FINAL = ("Refused", "Failed", "Paused", "TakenOver", "HoldsData")
 """States that last until a user acts (semantics.md W46, W54)."""
 
@@ -102,7 +105,7 @@ def state_of(view: View) -> State:
         detail = next(failures, f"generation {view['generation']} is not reconciled yet")
         return State("Removing" if view["removed"] else "Pending", plain(detail))
     if view["converged"] and not view["removed"]:
-        remarks = (c for c in view["conditions"] if c["type"] == "ImageMissing" or c["reason"] == "Held")
+        remarks = (c for c in view["conditions"] if c["type"] in REMARKS or c["reason"] == "Held")
         return State("Ready", next((plain(c["message"]) for c in remarks), rollback_detail(view)))
     found = {condition["type"]: condition for condition in view["conditions"]}
     for kind, status, word in PROBLEM_STATES:

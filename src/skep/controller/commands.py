@@ -15,6 +15,7 @@ from skep.controller.aside import aside
 from skep.controller.clusters import Place, Topology
 from skep.controller.hosts.backend import HostGroups
 from skep.controller.hosts.checks import HostChecks
+from skep.controller.image_checks import ImageChecks
 from skep.controller.preview import EffectPredictor, change_of
 from skep.controller.repository import Author, EventLog, OtherGenerationError, SpecCatalog, require_generation
 from skep.controller.revisions import attribution, begin, changes, fields, revision_to, sized_like
@@ -100,11 +101,13 @@ class Commands:
         hosts: HostGroups,
         stacks: Callable[[], "StackRequests"] = _no_stacks,
         volumes: VolumeChecks | None = None,
+        images: ImageChecks | None = None,
     ) -> None:
         self._catalog, self._topology, self._validator, self._safety = catalog, topology, validator, safety
         self._event_log, self._clock, self._uid, self._wake = event_log, clock, uid, wake
         self._awaits_apply, self._conflicts, self._predictor = awaits_apply, conflicts, predictor
         self._stacks, self._hosts, self._volumes = stacks, hosts, volumes
+        self._images = images
 
     async def read(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[ParsedSpec, ...]:
         """Parse and validate the files, and check them against existing objects.
@@ -115,9 +118,9 @@ class Commands:
         return parsed
 
     async def admit(
-        self, files: Sequence[SourceFile], options: ApplyOptions
+        self, files: Sequence[SourceFile], options: ApplyOptions, *, looks_up: bool = False
     ) -> tuple[tuple[ParsedSpec, ...], dict[Key, "Survey"]]:
-        """Like `read`, but also returns the survey of each stack, which its plan needs."""
+        """Like `read`, but also returns the survey of each stack, which its plan needs. `looks_up`: ask registries."""
         parsed, faults = read(files, options.kind)
         hidden = [(one, hidden_faults(one)) for one in parsed]
         readable = [one for one, its_faults in hidden if not its_faults]
@@ -140,6 +143,8 @@ class Commands:
         await self._refuse_owned("apply", [spec.key for spec in specs])
         await self._conflicts.refuse(specs)
         await self._safety.refuse(specs)
+        if looks_up and self._images:
+            await self._images.refuse(parsed, surveys, options)
         return parsed, surveys
 
     async def data_notes(self, specs: Sequence[Spec], surveys: Mapping[Key, "Survey"]) -> Mapping[Key, tuple[str, ...]]:
@@ -161,7 +166,7 @@ class Commands:
         self, files: Sequence[SourceFile], who: str, options: ApplyOptions = PLAIN
     ) -> tuple[ChangeView, ...]:
         """Store the specs if all are valid. Groups go first, so that workloads can wait for their changes."""
-        parsed, surveys = await self.admit(files, options)
+        parsed, surveys = await self.admit(files, options, looks_up=True)
         specs, warnings = [one.spec for one in parsed], await self.check_hosts(parsed, options)
         of_data = await self.data_notes(specs, surveys)
         require_one([spec.key for spec in specs], options.if_generation)

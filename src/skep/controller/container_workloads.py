@@ -15,20 +15,23 @@ from skep.controller.engine_choices import EngineChoices
 from skep.controller.engine_listings import LISTING_S
 from skep.controller.engines import StaticClusters
 from skep.controller.image_digests import (
+    answer_of,
+    confirmed,
     has_tag_moved,
     image_held,
     is_awaited,
     is_due,
-    local_image,
     pin,
     pin_settled,
     pinned,
     settled_image,
+    was_provided,
 )
 from skep.controller.revisions import apply_pause, as_settled, failure_action, is_automatic, settled_spec
 from skep.model.engine import ClusterKind, ClusterSnapshot, Image
 from skep.model.errors import BugError, SkepError
 from skep.model.images import same_image
+from skep.model.lookups import RegistryError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import FEW_ENGINES, Desired, Limits, Record
 from skep.planner import container_spec, service_spec
@@ -237,18 +240,38 @@ class ContainerBackend:
     async def _pinned(
         self, asked: SpecDocument, spec: WorkloadSpec, record: Record, sight: ClusterSnapshot, answering: Sequence[str]
     ) -> tuple[Record, str]:
-        held, error = await self._ask_all(sight, answering, lambda engine: local_image(engine, spec.image), LISTING_S)
+        held, error = await self._ask_all(sight, answering, lambda engine: engine.image(spec.image), LISTING_S)
         if not held:
             return record, error
+        is_new, insist = not same_image(record.image_spec, spec.image), was_provided(record.image, spec.image)
+        if is_new:
+            held = await self._confirmed(sight, spec.image, held)
         images = [i for i in held.values() if i is not None]
-        image = "" if same_image(record.image_spec, spec.image) else image_held(spec.image, images)
-        if not image:
-            told, error = await self._ask_all(sight, held, lambda engine: engine.resolve_digest(spec.image), None)
-            if not told:
+        local = image_held(spec.image, images) if is_new else ""
+        told: str | RegistryError | None = local
+        if not local or (is_awaited(asked, record) and not any(one.is_built for one in images)):
+            answers, error = await self._ask_all(
+                sight, held, lambda engine: answer_of(engine.resolve_digest(spec.image, insist=insist)), None
+            )
+            if not answers:
                 return record, error
-            image = next((t for t in told.values() if t is not None), "")
-        done = pin(asked, record, spec.image, image, images)
+            told = max(answers.values(), key=lambda one: (isinstance(one, str), one is None))
+        if sight.kind is ClusterKind.CLASSIC and not isinstance(told, str):
+            told = local or spec.image  # its manager cannot ask a registry
+        done = pin(asked, record, spec.image, told, images)
+        if "@" in local and not isinstance(told, str):
+            done = replace(done, image=local, image_id="")
         return await self._made_for(sight, held, record, done), ""
+
+    async def _confirmed(
+        self, sight: ClusterSnapshot, image: str, held: Mapping[str, Image | None]
+    ) -> dict[str, Image | None]:
+        """Ask the registry once about each build in a containerd image store."""
+        known: dict[Image | None, Image] = {}
+        for source, one in held.items():
+            if one and one.unconfirmed and one not in known:
+                known[one] = await confirmed(self._book.engine(sight.name, source), image, one)
+        return {source: known.get(one, one) for source, one in held.items()}
 
     async def _made_for(
         self, sight: ClusterSnapshot, held: Mapping[str, Image | None], before: Record, record: Record

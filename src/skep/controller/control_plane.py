@@ -35,6 +35,7 @@ from skep.controller.hosts.backend import HostBackend, HostGroups
 from skep.controller.hosts.export import export
 from skep.controller.hosts.group import HostParts
 from skep.controller.hosts.roster import Roster
+from skep.controller.image_checks import ImageChecks
 from skep.controller.late_calls import LateCalls
 from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.stream import MergedLog, SavedLog, WorkloadLogs
@@ -270,6 +271,7 @@ class ControlPlane:
             self._hosts,
             self._stack_requests,
             VolumeChecks(self._catalog, self._topology, world.clusters, world.static, self.pins),
+            ImageChecks(lambda spec: self._reconciler(Kind.WORKLOAD).look_up(spec), self._stack_requests),
         )
 
     async def run(self, holder: str) -> None:
@@ -394,7 +396,6 @@ class ControlPlane:
         workloads = WorkloadAccess(
             self._views_of,
             self._spec_changed,
-            self._reconciler(Kind.WORKLOAD).has_newer_image,
             self._logs.keep_last_failure,
             lambda document: self._stack_requests().check_rollback(document),
         )
@@ -495,7 +496,7 @@ class ControlPlane:
     async def plan(self, files: Sequence[SourceFile], options: ApplyOptions = PLAIN) -> tuple[PlanView, ...]:
         """Return the changes that `apply` would make, without storing anything."""
         existing = {document.key: document for document in await self._catalog.list()}
-        parsed, surveys = await self._commands.admit(files, options)
+        parsed, surveys = await self._commands.admit(files, options, looks_up=True)
         specs, warnings = [one.spec for one in parsed], await self._commands.check_hosts(parsed, options)
         await self._refresh(*(spec.key for spec in specs if spec.key in existing))
         preview = Preview(self._catalog, self._reconciler, self._effects, self._awaits_apply)
@@ -532,17 +533,16 @@ class ControlPlane:
         )
 
     def _stack_requests(self) -> "StackRequests":
-        from skep.controller.stacks import preview, requests, survey  # noqa: PLC0415 - not needed at start-up
+        from skep.controller.stacks import images, preview, requests, survey  # noqa: PLC0415 - not needed at start-up
 
         world, catalog, objects = self._world, self._catalog, self._stack_objects
         workloads = self._reconciler(Kind.WORKLOAD)
+        lookups = images.StackImages(workloads, self._record, self.client_logins, self._recent_images)
         return requests.StackRequests(
             catalog,
             survey.Surveyor(catalog, self._topology, world.clusters, world.static, objects, self._options.controller),
             objects,
-            preview.ServicePreview(
-                catalog, self._effects, workloads, self._record, self.client_logins, self._recent_images
-            ),
+            preview.ServicePreview(catalog, self._effects, workloads, self._record, lookups),
             self._redeploy_reasons,
         )
 

@@ -93,6 +93,10 @@ class GroupImages:
         ids = {group.id for group in groups}
         return all(node.engine_labels.get(GROUP_LABEL) in ids for node in await manager.nodes() if node.hostname)
 
+    async def is_listed(self, cluster: str, image: str) -> bool:
+        """Whether a group of the cluster has the image in `Images`."""
+        return any(lists(group, image) for group in await self._groups(cluster))
+
     async def pull_advice(self, cluster: str, image: str) -> str:
         """Advice for a failed pull, if groups could copy the image from this host, or are meant to."""
         able = [(group, copier) for group in await self._groups(cluster) if (copier := self._copier(group))]

@@ -3,14 +3,18 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from typing import TypeVar
 
 from skep.controller.revisions import is_automatic
-from skep.model.engine import Image
+from skep.model.engine import Image, PinnedImage
 from skep.model.errors import SkepError
-from skep.model.images import repository, same_image, unaliased
+from skep.model.images import is_id, is_of_tag, registry_host, repository, same_image, unaliased
+from skep.model.lookups import LookupFailure, RegistryError, Unresolved
 from skep.model.state import Record
 from skep.ports import Engine
 from skep.store.documents import SpecDocument
+
+T = TypeVar("T")
 
 PLATFORMS_PATIENCE_S = 5.0
 
@@ -33,20 +37,50 @@ def is_due(document: SpecDocument, record: Record, image: str) -> bool:
     return not same_image(record.image_spec, image) or (document.paused is None and is_awaited(document, record))
 
 
-def pin(document: SpecDocument, record: Record, image: str, told: str | None, held: Sequence[Image]) -> Record:
+def was_provided(running: str, image: str) -> bool:
+    """Whether the running reference came from the repository of `image` in a registry."""
+    return "@" in running and repository(running) == repository(image)
+
+
+async def answer_of(lookup: Awaitable[T]) -> T | RegistryError:
+    """The result of a lookup, or the registry's failure. An engine's failure is raised."""
+    try:
+        return await lookup
+    except RegistryError as error:
+        return error
+
+
+def unresolved(image: str, error: RegistryError | None, running: str, held: Sequence[Image]) -> Unresolved | None:
+    """Describe a lookup that gave no digest. Without `error`, the tag is missing. None if the image is a local one."""
+    provided, is_built = was_provided(running, image), any(one.is_built for one in held)
+    if is_id(image) or "@" in image or (not provided and (is_built or (held and error is None))):
+        return None
+    if error is None:
+        message = f"{registry_host(image)} has no image {image}"
+        return Unresolved(LookupFailure.MISSING, message, provided, bool(held), is_built)
+    stays = provided and not is_built and is_of_tag(running, image)
+    outcome = "the running build stays" if stays else "a node may run an older copy of the tag"
+    return Unresolved(error.failure, f"{error}; {outcome}", provided, bool(held), is_built)
+
+
+def pin(
+    document: SpecDocument, record: Record, image: str, told: str | RegistryError | None, held: Sequence[Image]
+) -> Record:
     """Return the record with the tag `image` pinned.
 
-    `told` is the digest reference from a registry or the engines. Without one, containers use the tag itself. When
-    resolved again, a rebuilt local image is pinned by its ID if all copies in `held` agree. Otherwise the pin stays.
+    `told` is the reference from a registry or the engines, or the failure of the lookup. Without a digest, containers
+    use the tag itself. When resolved again, a rebuilt local image is pinned by its ID if all copies in `held` agree.
+    Otherwise the pin stays.
     """
     ids = {one.id for one in held}
     id = ids.pop() if len(ids) == 1 else ""
-    done = replace(record, image_spec=image, resolved=document.resolve)
-    if told and "@" in told:
+    failure = None if isinstance(told, str) else unresolved(image, told, record.image, held)
+    done = replace(record, image_spec=image, resolved=document.resolve, unresolved=failure)
+    if isinstance(told, str) and "@" in told:
         return _with_digest(done, told)
     if not same_image(record.image_spec, image):
         return replace(done, image=image, image_id=id)
-    if id in ("", record.image_id, record.image.partition("@")[2]):
+    if id in ("", record.image_id, record.image.partition("@")[2]) or (failure and failure.needs_registry):
         return done
     name = image_held(image, held)
     return _with_digest(done, name) if "@" in name else replace(done, image=id, image_id=id)
@@ -72,7 +106,7 @@ async def pin_on_swarm(
         return record
     held = await manager.image(image)
     alias = "" if "@" in pinned(record, image) else await find_alias()
-    told = None if alias else await manager.resolve_digest(image)
+    told = image if alias else await answer_of(manager.resolve_digest(image, insist=was_provided(record.image, image)))
     done = pin(document, record, image, told, [held] if held else [])
     is_new = not same_image(record.image_spec, image)
     if (is_new and alias) or (not alias and unaliased(done.image) != done.image):
@@ -80,16 +114,16 @@ async def pin_on_swarm(
     if done.image == record.image:
         return done
     # Do not wait again for a registry that did not respond.
-    platforms = await _platforms(manager, done.image) if told or (held and not held.digests) else ()
+    is_known = isinstance(told, str) or (held and (told is None or held.is_built or is_id(done.image)))
+    platforms = await _platforms(manager, done.image) if is_known else ()
     return replace(done, platforms=platforms)
 
 
-async def local_image(engine: Engine, image: str) -> Image | None:
-    """The engine's copy of an image. An unconfirmed digest counts only if the image's registry knows it."""
-    held = await engine.image(image)
-    if held is not None and (digest := _digest_of(image, held.unconfirmed)) and "@" not in image:
-        return Image(held.id, held.unconfirmed) if await engine.pin_image(f"{image}@{digest}") else held
-    return held
+async def confirmed(engine: Engine, image: str, held: Image) -> Image:
+    """An engine's copy of an image. An unconfirmed digest counts only if the image's registry knows it."""
+    digest = "" if "@" in image else _digest_of(image, held.unconfirmed)
+    told = await answer_of(engine.pin_image(f"{image}@{digest}")) if digest else None
+    return Image(held.id, held.unconfirmed) if isinstance(told, PinnedImage) else held
 
 
 async def _platforms(manager: Engine, image: str) -> tuple[str, ...]:
@@ -97,7 +131,7 @@ async def _platforms(manager: Engine, image: str) -> tuple[str, ...]:
         async with asyncio.timeout(PLATFORMS_PATIENCE_S):
             return tuple(await manager.platforms(image))
     except (SkepError, TimeoutError):
-        return ()
+        return ()  # unknown, so no node is ruled out
 
 
 def goes_back(document: SpecDocument) -> bool:

@@ -258,6 +258,7 @@ class Preview:
         change = change_of(before, wanted)
         if change == "unchanged":
             return PlanView(str(wanted.key), change, actions, notes)
+        notes += (f"warning: {desired.unresolved.message}",) if desired.unresolved else ()
         notes += _pace(spec_of(wanted.spec), plan, observed) if before and change == "configured" else ()
         other = fields(before.spec, wanted.spec) if before is not None and change == "configured" else ()
         earlier = before or await self._catalog.before(wanted.key)

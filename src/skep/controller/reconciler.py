@@ -25,13 +25,13 @@ from skep.controller.backend import Backend, DrainScope, Resolved
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.ledger import Observation, Outcome
 from skep.controller.outside_texts import hidden_in, observe
-from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, at_rest
+from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, at_rest, next_document
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
 from skep.logs import log
 from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError, UnavailableError
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
-from skep.model.spec import Key, Kind
+from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Entry, Ledger, Life, Member, Observed, Phase, Record
 from skep.planner.conditions import conditions, is_converged, is_deletion_done, is_rolled_out
 from skep.planner.health import HealthTimers, is_unhealthy_too_long
@@ -42,6 +42,7 @@ from skep.planner.planner import creation_count, removal_count, without_pacing
 from skep.planner.planner import plan as make_plan
 from skep.planner.rollout import why_failed
 from skep.ports import Actuator, Advance, Clock, Fence, no_fence
+from skep.specs.canonical import to_json
 from skep.store.documents import SpecDocument
 
 AUTHOR = "skep"
@@ -573,13 +574,15 @@ class Reconciler:
 
         self._actions.start(key, entry.request, act)
 
-    async def has_newer_image(self, document: SpecDocument) -> bool:
-        """Whether resolving a workload's tag again would change its image. Stores nothing."""
-        record, generation = await self._records.glance(document.key), document.generation + 1
-        owner = document.owner and replace(document.owner, image=None)
-        asked = replace(document, generation=generation, resolve=generation, owner=owner)
-        _, world = await self._catalog.for_reconcile(document.key)
-        return record.image not in ("", (await self._backend.resolve(asked, record, world)).record.image)
+    async def look_up(self, spec: WorkloadSpec) -> Record:
+        """The record that resolving the tag of `spec` again would give. Stores nothing."""
+        before, world = await self._catalog.get(spec.key), await self._catalog.list(Kind.GROUP)
+        asked = next_document(
+            spec.key, to_json(spec), before, uid="", adopt=bool(before and before.adopt), resolve=True
+        )
+        owner = before.owner if before and not before.removed else None
+        asked = replace(asked, owner=owner and replace(owner, image=None))
+        return (await self._backend.resolve(asked, await self._records.glance(spec.key), world)).record
 
     async def preview(self, document: SpecDocument, world: Sequence[SpecDocument]) -> tuple[Desired, Observed, Plan]:
         """Plan as if `world` were the stored specs, without acting.

@@ -13,7 +13,7 @@ from itertools import takewhile
 from skep.controller import rounds, service_pages, service_status, service_undo
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.group_images import GroupImages
-from skep.controller.image_digests import FindAlias, is_awaited, is_due, pinned
+from skep.controller.image_digests import FindAlias, answer_of, is_awaited, is_due, pinned, unresolved, was_provided
 from skep.controller.repository import SpecCatalog
 from skep.controller.service_status import TaskCounts
 from skep.controller.services import (
@@ -93,7 +93,7 @@ class RecentImages:
         cluster: str,
         manager: Engine,
         spec: WorkloadSpec,
-        live: Service,
+        live: Service | None,
         *,
         resolve: bool,
         login: str | None,
@@ -101,7 +101,8 @@ class RecentImages:
     ) -> PinnedImage:
         """Like `choose_image`. With `reuse`, repeats a recent choice if the service has not changed since."""
         now_s, origin = self._clock.monotonic_s(), origin_of(spec)
-        key = (live.id, live.version, image_of(origin.body), origin.resolve_image, resolve)
+        service = (live.id, live.version) if live else cluster
+        key = (service, hash(login), image_of(origin.body), origin.resolve_image, resolve)
         for old in [*takewhile(lambda one: now_s - self._chosen[one][0] >= RECENT_IMAGE_S, self._chosen)]:
             del self._chosen[old]
         if not reuse or key not in self._chosen:
@@ -110,6 +111,10 @@ class RecentImages:
             self._chosen.pop(key, None)  # the oldest stay first
             self._chosen[key] = (self._clock.monotonic_s(), image)
         return self._chosen[key][1]
+
+    async def is_copied(self, cluster: str, spec: WorkloadSpec) -> bool:
+        """Whether a group of the cluster gets the image from this host."""
+        return await self._group_images.is_listed(cluster, spec.image)
 
 
 async def choose_image(
@@ -132,16 +137,19 @@ async def choose_image(
     if running and not resolve:
         return running
     stays = running if running and is_of_tag(running.reference, tag) else None
-    if resolve or origin.resolve_image != "never":
-        if not (stays and "@" in stays.reference) and (alias := await find_alias()):
-            return stays or PinnedImage(alias)
-        if told := await manager.pin_image(tag, login):
-            return (
-                replace(told, reference=stays.reference)
-                if stays and same_image(stays.reference, told.reference)
-                else told
-            )
-    return stays or PinnedImage(tag)
+    if not resolve and origin.resolve_image == "never":
+        return PinnedImage(tag)
+    if not (stays and "@" in stays.reference) and (alias := await find_alias()):
+        return stays or PinnedImage(alias)
+    before = image_of(live.spec) if live else ""
+    told = await answer_of(manager.pin_image(tag, login, insist=was_provided(before, tag)))
+    if isinstance(told, PinnedImage):
+        return (
+            replace(told, reference=stays.reference) if stays and same_image(stays.reference, told.reference) else told
+        )
+    held = await manager.image(tag)
+    copies = [held] if held and not (stays and "@" in stays.reference) else []  # no local build replaces a digest
+    return replace(stays or PinnedImage(tag), unresolved=unresolved(tag, told, before, copies))
 
 
 # --- Desired state
@@ -264,9 +272,8 @@ class StackServices:
             return record
         resolve, login = record.claimed and is_awaited(document, record), self.client_logins.of(spec)
         image = await choose_image(engine, spec, live, workload.image_alias, resolve=resolve, login=login)
-        return replace(
-            record, image=image.reference, platforms=image.platforms, image_spec=spec.image, resolved=document.resolve
-        )
+        record = replace(record, image_spec=spec.image, resolved=document.resolve, unresolved=image.unresolved)
+        return replace(record, image=image.reference, platforms=image.platforms)
 
 
 def _declares(stack: SpecDocument, spec: WorkloadSpec) -> bool:

@@ -41,7 +41,11 @@ class WorkloadBackend:
             if left is not None:
                 return left
             record = Record(record.key, record.observed_generation, record.conditions)
-        return await self._in_place(document, pin_restored(document, record), world)
+        if record.unresolved and record.observed_generation != document.generation:
+            record = replace(record, unresolved=None)
+        resolved = await self._in_place(document, pin_restored(document, record), world)
+        unresolved = resolved.record.unresolved
+        return replace(resolved, desired=replace(resolved.desired, unresolved=unresolved)) if unresolved else resolved
 
     async def _begins_elsewhere(self, document: SpecDocument, record: Record) -> bool:
         """Whether the record belongs to a deleted predecessor on another cluster, or another kind of cluster (W22)."""

@@ -180,7 +180,7 @@ class Lane(StrEnum):
     READ = "read"
     ACT = "act"
     WAIT = "wait"
-    """Calls that wait for a container, such as a stop with a grace period."""
+    """Calls that wait for a registry, or for a container, such as a stop with a grace period."""
     EXEC = "exec"
     """Calls for `skep exec`, which must not delay the reconciler."""
 
@@ -222,6 +222,12 @@ class _RefusedError(Exception):
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status, self.message = status, message
+
+
+def refusal_of(error: Exception) -> tuple[int, str] | None:
+    """The status and message of the response behind an error of `Connection`. None if there was no response."""
+    cause = error.__cause__
+    return (cause.status, cause.message) if isinstance(cause, _RefusedError) else None
 
 
 class _Refusal(msgspec.Struct):

@@ -5,7 +5,6 @@ import time
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from functools import cached_property
-from types import MappingProxyType
 from typing import Any
 from urllib.parse import quote
 
@@ -40,6 +39,7 @@ from skep.docker.decode import (
 )
 from skep.docker.exec import DockerProcess, run_exec
 from skep.docker.logs import LogCalls
+from skep.docker.lookups import LookupCalls
 from skep.docker.objects import ObjectCalls
 from skep.docker.registry_auth import Credentials
 from skep.docker.routes import Access
@@ -50,32 +50,21 @@ from skep.model.engine import (
     ContainerOrigin,
     EngineEvent,
     EngineInfo,
-    Image,
     JoinTokens,
     Network,
     Node,
-    PinnedImage,
     Service,
     SwarmLabels,
     Task,
     Volume,
-    platform,
 )
-from skep.model.errors import ConflictError, NotFoundError, RejectedError, SkepError, UnavailableError
+from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest
-from skep.model.images import registry_host
 from skep.model.json import Json, JsonObject
 from skep.model.state import Role
 from skep.ports import DataVolumes
 
 # --- Images
-
-MANIFESTS_MAX = 100
-
-HELD_PATIENCE_S = 5.0
-"""Registry timeout for an image that may have been built or loaded locally. Without DNS, the engine waits 20 s."""
-SILENCE_S = 300.0
-"""For so long after a timeout, that registry is not asked about such images."""
 
 
 def split_reference(image: str) -> tuple[str, str]:
@@ -91,78 +80,11 @@ def split_reference(image: str) -> tuple[str, str]:
     return head + slash + base, tag or "latest"
 
 
-class ImageCalls:
+class ImageCalls(LookupCalls):
     """Image calls. Streams have only an idle timeout and do not count against the concurrency limit."""
-
-    _platforms: Mapping[str, Sequence[str]] = MappingProxyType({})
-    """Caches the platforms of recently resolved images, to save a second registry request."""
-    _silent_until_s: Mapping[str, float] = MappingProxyType({})
-
-    def __init__(self, connection: Connection) -> None:
-        self._http = connection
 
     async def image_ids(self) -> Mapping[str, str]:
         return decode.read_images(await self._http.read("list images", "images/json", list[decode.ImageAnswer]))
-
-    async def image(self, image: str) -> Image | None:
-        try:
-            answer = await self._http.read(f"inspect image {image}", f"images/{quote(image)}/json", decode.ImageDetails)
-        except NotFoundError:
-            return None
-        return decode.read_image(answer)
-
-    async def pin_image(self, image: str, login: str | None = None) -> PinnedImage | None:
-        try:
-            return decode.read_pinned(image, await self._manifest(image, login))
-        except SkepError:
-            return None
-
-    async def resolve_digest(self, image: str) -> str | None:
-        """Keeps the tag, as the Docker CLI does: `name:tag@sha256:…`."""
-        if "@" in image:
-            return image
-        try:
-            answer = await self._manifest(image)
-        except SkepError:
-            return None  # the caller falls back to the tag
-        name = f"{image}@{answer.descriptor.digest}"
-        self._platforms = dict([*self._platforms.items(), (name, decode.read_platforms(answer))][-MANIFESTS_MAX:])
-        return name
-
-    async def platforms(self, image: str) -> Sequence[str]:
-        """A pulled image may be multi-platform, and only its registry knows all platforms."""
-        if image in self._platforms:
-            return self._platforms[image]
-        with suppress(NotFoundError):
-            what, path = f"inspect image {image}", f"images/{quote(image)}/json"
-            held = await self._http.read(what, path, decode.ImageDetails)
-            if "@" not in image and not decode.read_image(held).digests:
-                return [one] if (one := platform(held.os, held.architecture)) else []
-        try:
-            return decode.read_platforms(await self._manifest(image))
-        except SkepError:
-            return []
-
-    async def _manifest(self, image: str, login: str | None = None) -> decode.ManifestAnswer:
-        """Ask the image's registry. An image that runs without a registry does not wait long for a silent one."""
-        held, registry = None, registry_host(image)
-        with suppress(SkepError):
-            held = await self.image(image)
-        if held is None or held.digests:
-            return await self._ask_registry(image, login)
-        if time.monotonic() >= self._silent_until_s.get(registry, 0.0):
-            try:
-                async with asyncio.timeout(HELD_PATIENCE_S):
-                    return await self._ask_registry(image, login)
-            except (TimeoutError, SkepError) as error:
-                if isinstance(error, SkepError) and "timeout" not in str(error).lower():
-                    raise
-            self._silent_until_s = {**self._silent_until_s, registry: time.monotonic() + SILENCE_S}
-        raise UnavailableError(f"registry {registry} does not respond to {self._http.endpoint}")
-
-    async def _ask_registry(self, image: str, login: str | None) -> decode.ManifestAnswer:
-        what, auth = f"ask a registry for {image}", login or (await self._http.credentials(image)).header
-        return await self._http.read(what, f"distribution/{image}/json", decode.ManifestAnswer, registry_auth=auth)
 
     async def fetch_image(self, image: str) -> None:
         found = await self._http.credentials(image)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import IO
 
 from skep.model.dataclass import dataclass
-from skep.model.errors import NoImageError, NotFoundError, RejectedError, UnavailableError
+from skep.model.errors import NoImageError, NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.images import normal
 from skep.ports import Engine
 
@@ -219,7 +219,7 @@ class NodeImages:
     async def _built_first(self, name: str) -> bool:
         """Build the image, unless the registry offers its own meanwhile. A silent registry thus costs no time."""
         build = asyncio.create_task(self._build(name))
-        offer = asyncio.create_task(self._engine.resolve_digest(REGISTRY_IMAGE))
+        offer = asyncio.create_task(self._is_offered())
         try:
             await asyncio.wait([build, offer], return_when=asyncio.FIRST_COMPLETED)
             if offer.done() and offer.result():
@@ -232,6 +232,12 @@ class NodeImages:
             offer.cancel()
             await asyncio.gather(build, offer, return_exceptions=True)
         return True
+
+    async def _is_offered(self) -> bool:
+        try:
+            return await self._engine.resolve_digest(REGISTRY_IMAGE) is not None
+        except SkepError:
+            return False  # the build needs no registry
 
     async def _named(self, wanted: str) -> str:
         """The pull timeout does not apply to an explicitly named image."""

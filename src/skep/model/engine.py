@@ -6,6 +6,7 @@ from enum import StrEnum
 
 from skep.model.dataclass import dataclass
 from skep.model.json import JsonObject
+from skep.model.lookups import Unresolved
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,13 +214,22 @@ class Image:
     unconfirmed: tuple[str, ...] = ()
     volumes: tuple[str, ...] = ()
 
+    @property
+    def is_built(self) -> bool:
+        """Whether it is known to have been built or loaded."""
+        return not self.digests and not self.unconfirmed
+
 
 @dataclass(frozen=True, slots=True)
 class PinnedImage:
-    """An image and its platforms (`linux/amd64`), as the Docker CLI writes them into a service."""
+    """An image and its platforms (`linux/amd64`), as the Docker CLI writes them into a service.
+
+    `unresolved`: the lookup failed, so this is the running image or the bare tag.
+    """
 
     reference: str
     platforms: tuple[str, ...] = ()
+    unresolved: Unresolved | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from typing import Literal
 
 from skep.model.dataclass import dataclass
 from skep.model.images import unaliased
+from skep.model.lookups import Unresolved
 from skep.model.nodes import MachineNode
 from skep.model.plan import ActionKind, HostChange, NoteKind, Reason
 from skep.model.spec import Key
@@ -264,6 +265,7 @@ class Desired:
         (planner/members.py).
     stack: the stack that a Swarm service belongs to, if any.
     hosts: the members are people's own hosts, which are never replaced (planner/hosts.py).
+    unresolved: the image's tag could not be pinned to its newest build.
     frees: the hosts of this deleted group stay in their Swarm.
     volume_trouble: why a service waits for a volume, or is not pinned to it.
     spec_ms: the spec's time, which new members carry.
@@ -306,6 +308,7 @@ class Desired:
     frees: bool = False
     volume_trouble: VolumeTrouble | None = None
     spec_ms: int = 0
+    unresolved: Unresolved | None = None
 
 
 class Phase(StrEnum):
@@ -450,6 +453,7 @@ class ConditionType(StrEnum):
     PARTITION_SUSPECTED = "PartitionSuspected"
     IMAGE_PULL_FAILED = "ImagePullFailed"
     IMAGE_MISSING = "ImageMissing"
+    IMAGE_UNRESOLVED = "ImageUnresolved"
     LOGIN_FAILED = "LoginFailed"
     """skep cannot log in to a host whose node is healthy."""
     ROLLED_BACK = "RolledBack"
@@ -499,6 +503,7 @@ class Record:
     removed_in: the stack's generation during which another tool removed that service, or 0.
     seen_on: the ID of the Swarm on which that service exists, until skep has decided about its removal.
     vanished: the generation during which it was removed together with all others of its stack, or 0.
+    unresolved: the failed lookup of the newest generation's image, if any.
     failed: the most recent generations that skep has given up on at some time, oldest first.
     volume_originals: for each volume of a stack that keeps its old settings, its name and a keyed hash of those.
     """
@@ -530,6 +535,7 @@ class Record:
     vanished: int = 0
     failed: tuple[int, ...] = ()
     volume_originals: tuple[tuple[str, str], ...] = ()
+    unresolved: Unresolved | None = None
 
 
 @dataclass(frozen=True, slots=True)

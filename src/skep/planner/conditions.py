@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from skep.model.leadership import LIVES_ELSEWHERE
+from skep.model.lookups import LookupFailure
 from skep.model.plan import REMOVALS, ActionKind, NoteKind, Plan
 from skep.model.state import (
     EVERYTHING,
@@ -160,6 +161,9 @@ def conditions(
         stated.append(Condition(ConditionType.UNOWNED, True, "LeftAlone", observed.beside))
     if observed.images_missing:
         stated.append(Condition(ConditionType.IMAGE_MISSING, True, "ImageMissing", observed.images_missing))
+    if (lookup := desired.unresolved) and (lookup.was_provided or lookup.failure is not LookupFailure.MISSING):
+        # Nodes may hold an image that no registry has. If they do not, the pull reports it.
+        stated.append(Condition(ConditionType.IMAGE_UNRESOLVED, True, "ImageUnresolved", lookup.message))
     if observed.logins_failed:
         stated.append(Condition(ConditionType.LOGIN_FAILED, True, "LoginFailed", observed.logins_failed))
     if observed.promoted_by_hand:

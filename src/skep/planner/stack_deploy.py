@@ -221,7 +221,9 @@ def _workload_status(facts: StackFacts, view: KeyView, written_s: float, wall_s:
 
 
 def _up_status(view: KeyView) -> ServiceStatus:
-    return ServiceStatus(ServiceState.COMPLETED if 0 < view.desired <= view.completed else ServiceState.READY)
+    state = ServiceState.COMPLETED if 0 < view.desired <= view.completed else ServiceState.READY
+    remarks = (one.message for one in view.conditions if one.type is ConditionType.IMAGE_UNRESOLVED)
+    return ServiceStatus(state, next(remarks, ""))
 
 
 def _is_observed(view: KeyView) -> bool:

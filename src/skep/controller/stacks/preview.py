@@ -3,7 +3,6 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from itertools import chain, islice
 
@@ -12,12 +11,12 @@ from skep.controller.preview import EffectPredictor, of_found
 from skep.controller.reconciler import Reconciler
 from skep.controller.repository import SpecCatalog, next_document
 from skep.controller.revisions import fields, is_secret
-from skep.controller.stack_services import ClientLogins, RecentImages
+from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
 from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task
-from skep.model.errors import NotFoundError, SkepError
+from skep.model.errors import NotFoundError
 from skep.model.service_update import with_earlier_login
 from skep.model.spec import Spec, WorkloadSpec
 from skep.model.stack import StackContents
@@ -68,9 +67,7 @@ class ServicePreview:
     predictor: EffectPredictor
     reconciler: Reconciler
     record: ReadRecord
-    client_logins: ClientLogins
-    images: RecentImages
-    reuse_images: bool = False
+    images: StackImages
 
     async def plan(self, survey: Survey, *, resolve: bool) -> tuple[ServicePlanView, ...]:
         """The services in the files, and then the others. `resolve`: find out whether image tags have moved."""
@@ -98,20 +95,13 @@ class ServicePreview:
         if live is None and own and record.ledger.completed and _is_same_job(spec_of(own.spec), spec):
             return ServicePlanView(spec.name, "unchanged", note=_COMPLETED)
         if live is None or (stored and stored.removed):
+            await self.images.check_new(survey, spec)
             return ServicePlanView(spec.name, "created", note=warning)
         resolve = resolve and (record.claimed or bool(record.ledger.applied))
         if pin := survey.restored_image(spec.name):
             image = PinnedImage(pin.image, pin.platforms)
         else:
-            image = await self.images.choose(
-                survey.cluster.name,
-                swarm.manager,
-                spec,
-                live,
-                resolve=resolve,
-                login=self.client_logins.of(spec),
-                reuse=self.reuse_images,
-            )
+            image = await self.images.choose(survey, spec, resolve=resolve)
 
         earlier = [one] if own and isinstance(one := spec_of(own.spec), WorkloadSpec) else []
         has_new_build = record.image not in ("", image.reference)
@@ -145,6 +135,7 @@ class ServicePreview:
     ) -> ServicePlanView:
         stored = survey.stored.get(spec.name)
         if stored is None or stored.removed:
+            await self.images.check_new(survey, spec)
             replicas, restarts = _counts(() if stored else await self._effects_on_found(survey, spec))
             return ServicePlanView(spec.name, "adopted" if replicas else "created", (), replicas, restarts)
         changed, note = fields(stored.spec, to_json(spec), others=hidden), ""
@@ -155,10 +146,12 @@ class ServicePreview:
             running = replace(pin, image=record.image, image_id=record.image_id)
             if record.image_spec == pin.image_spec and running.identity != pin.identity:
                 restarts, note = kept, "returns to the earlier image of the tag"
-        elif resolve and replicas > restarts and not survey.unreachable:
-            with suppress(SkepError):
-                if await self.reconciler.has_newer_image(stored):
-                    restarts, note = kept, _TAG_MOVED
+        elif any(one.field == "Image" for one in changed):
+            await self.images.check_new(survey, spec)
+        elif resolve and replicas and not survey.unreachable:
+            image = await self.images.choose(survey, spec, resolve=True)
+            if replicas > restarts and (await self.record(spec.key)).image not in ("", image.reference):
+                restarts, note = kept, _TAG_MOVED
         change = "adopted" if stored.owner is None else "configured" if changed or note else "unchanged"
         if restarts and spec.updating.order == "start-first" and are_used(_containers_of(survey, spec)):
             note = "; ".join(filter(None, (note, "stops first, to hand over its anonymous volumes")))

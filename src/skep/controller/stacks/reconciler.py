@@ -6,7 +6,7 @@ it. After a crash, the next plan therefore contains exactly the remaining steps.
 
 import asyncio
 import random
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -53,23 +53,18 @@ POLL_S = 1.0
 CLUSTER_AGE_S = 10.0
 """Every change of a workload wakes its stack. A prepared cluster is checked again only after this long."""
 
-RESOLVE_S = 10.0
-"""Time allowed to find out whether image tags have moved. After that, they are assumed to have moved."""
-
 
 @dataclass(frozen=True, slots=True)
 class WorkloadAccess:
     """The parts of the workload controller that stacks use.
 
     changed: wakes a workload after a write.
-    has_newer_image: whether resolving its tag again would change its image.
     keep_last_failure: saves the output of its failed container, before a rollback removes it.
     check_rollback: the faults of a stack's stored rollback. Raises NotReadyError while its cluster is unreachable.
     """
 
     views: Callable[[Sequence[SpecDocument]], Awaitable[Sequence[KeyView]]]
     changed: Callable[[Key], None]
-    has_newer_image: Callable[[SpecDocument], Awaitable[bool]]
     keep_last_failure: Callable[[str], Awaitable[None]]
     check_rollback: Callable[[SpecDocument], Awaitable[str]]
 
@@ -447,17 +442,4 @@ class StackReconciler:
         deployed = {name: one for name, one in owned.items() if one.owner and one.owner.generation == facts.generation}
         scaled = (name for name, one in deployed.items() if name in wanted and one.spec != to_json(wanted[name]))
         reasons += [f"service {name} was scaled" for name in scaled]
-        if not reasons and stack_of(document.spec).resolve_image == "always":
-            return await self._newer_images(deployed)
         return tuple(reasons)
-
-    async def _newer_images(self, workloads: Mapping[str, SpecDocument]) -> tuple[str, ...]:
-        async def reason(service: str) -> str:
-            try:
-                async with asyncio.timeout(RESOLVE_S):
-                    is_newer = await self._workloads.has_newer_image(workloads[service])
-            except (SkepError, TimeoutError):
-                return f"service {service} may have a newer image"
-            return f"service {service} has a newer image" if is_newer else ""
-
-        return tuple(filter(None, await asyncio.gather(*map(reason, workloads))))

@@ -11,6 +11,7 @@ from skep.controller.stack_services import is_taken_over
 from skep.controller.stacks.admission import stack_faults
 from skep.controller.stacks.changed_volumes import earlier_settings
 from skep.controller.stacks.history import current_deploy, rollback_target, since_deletion, stack_of, summary
+from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import StackObjects, contents_of
 from skep.controller.stacks.outside_deploys import outside_revision
 from skep.controller.stacks.preview import ServicePreview, object_plans, totals
@@ -71,6 +72,13 @@ class StackRequests:
         if faults := list(stack_faults(survey, adopt=adopt)):
             raise InvalidError(faults)
         return survey
+
+    async def image_faults(self, survey: Survey, options: ApplyOptions) -> list[Fault]:
+        """The faults that only the registries can show."""
+        return await self._images(options).faults(survey)
+
+    def _images(self, options: ApplyOptions) -> StackImages:
+        return replace(self.services.images, options=options, failed={})
 
     async def admit_rollback(self, document: SpecDocument, to: int | None) -> Rollback:
         """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
@@ -149,7 +157,7 @@ class StackRequests:
         """A new stack does not inherit the logins of a deleted or freed stack with the same name."""
         stored = await self.catalog.get(spec.key)
         if spec.name in options.logins or stored is None or stored.removed:
-            self.services.client_logins.remember(spec.name, options.logins.get(spec.name, {}))
+            self.services.images.client_logins.remember(spec.name, options.logins.get(spec.name, {}))
 
     async def plan(self, survey: Survey, options: ApplyOptions) -> PlanView:
         """Return the effects of deploying an admitted stack."""
@@ -157,18 +165,21 @@ class StackRequests:
         before = None if stored is None or stored.removed else stored
         restores = survey.rollback.restores if survey.rollback else 0
         same = None if restores else _same_deploy(before, spec, options)
-        reasons = await self.redeploy_reasons(same) if same else ()
+        reasons, images = await self.redeploy_reasons(same) if same else (), self._images(options)
+        if same and not reasons and spec.resolve_image == "always":
+            reasons = await images.moved_tags(survey)
         is_new = same is None or bool(reasons)
         # Without a reason to deploy, the tags have just been found unchanged.
         resolve = options.resolve or (is_new and not restores and spec.resolve_image == "always")
         try:
-            services = await replace(self.services, reuse_images=options.cached_images).plan(survey, resolve=resolve)
+            services = await replace(self.services, images=images).plan(survey, resolve=resolve)
         except UnavailableError as error:
             survey = replace(survey, manager=None, services={}, unreachable=str(error))
             services = await self.services.plan(survey, resolve=False)
         objects = await self._object_plans(survey, services, is_new=is_new)
         parts: list[ServicePlanView | ObjectPlanView] = [*services, *objects]
-        notes = [*reasons, *_notes(survey, before), *await self._rerun_notes(survey, services)]
+        notes = [*reasons, *images.warnings(survey), *_notes(survey, before)]
+        notes += await self._rerun_notes(survey, services)
         if before and not is_new and any(part.change not in _NO_ACTION for part in parts):
             is_new = current_deploy(before).succeeded
             notes += [] if is_new else [f"generation {before.generation} is still being deployed"]

@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import uuid
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -32,6 +33,9 @@ from skep.plugins.registry import GROUP_TAG, REQUEST_TAG
 from skep.ports import Clock, Engine, Engines
 
 # --- Copying images from the host to machines
+
+DONOR_S = 10.0
+"""How long a machine may take to say whether it has a build."""
 
 
 def outdated(wanted: Sequence[str], host: Mapping[str, str], machine: Mapping[str, str]) -> list[str]:
@@ -320,10 +324,26 @@ class DockerInstances:
 
     async def outdated_images(self, instance: str, images: Sequence[str]) -> Sequence[str]:
         host, held = await _held(self._engine, images), await _held(self._endpoints.inner(instance), images)
-        stale = self._stale(instance, images, host, held)
+        stale = [*self._stale(instance, images, host, held), *await self._donors(images, {**host, **held})]
         return [
             image for image in images if image in stale or (normal(image) in host and self._lacks_alias(image, held))
         ]
+
+    async def _donors(self, images: Sequence[str], known: Mapping[str, str]) -> dict[str, Engine]:
+        """A machine's engine for each ID that is not `known`. Another image store on the host uses other IDs."""
+        builds = [image for image in images if is_id(image) and image not in known]
+        containers = await self._containers.all() if builds else {}
+        donors: dict[str, Engine] = {}
+
+        async def ask(engine: Engine) -> None:
+            with suppress(UnavailableError, TimeoutError):  # if no machine has the build, its replicas report that
+                async with asyncio.timeout(DONOR_S):
+                    donors.update({build: engine for build in builds if await engine.image(build)})
+
+        await asyncio.gather(
+            *(ask(self._endpoints.inner(n)) for n, one in containers.items() if one.state == "running")
+        )
+        return donors
 
     def _lacks_alias(self, image: str, held: Mapping[str, str]) -> bool:
         """Once any machine has an image's alias, all need it. Until then, those of skep 0.1.0 are left alone."""
@@ -343,9 +363,12 @@ class DockerInstances:
 
     async def load_images(self, instance: str, images: Sequence[str]) -> None:
         host = await _held(self._engine, images)
-        if absent := _absent(images, host):
+        donors = await self._donors(images, host)
+        if absent := _absent([image for image in images if image not in donors], host):
             raise RejectedError(f"this host's engine has no image {', '.join(absent)}: pull or build it there first")
         inner = self._endpoints.inner(instance)
+        for build, donor in donors.items():
+            await inner.load_images(donor.save_images([build]))
         if stale := self._stale(instance, images, host, await _held(inner, images)):
             await inner.load_images(self._engine.save_images([normal(image) for image in stale]))
         for image in filter(alias, images):

@@ -1,0 +1,125 @@
+"""Looks up the tags of a stack's services for one request, and collects the lookups that failed."""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import field
+
+from skep.controller.admission import ReadRecord
+from skep.controller.image_checks import resolve_fault
+from skep.controller.reconciler import Reconciler
+from skep.controller.stack_services import ClientLogins, RecentImages
+from skep.controller.stacks.survey import Survey
+from skep.model.dataclass import dataclass
+from skep.model.engine import PinnedImage
+from skep.model.errors import Fault, SkepError
+from skep.model.images import is_of_tag, repository
+from skep.model.lookups import LookupFailure, Unresolved
+from skep.model.spec import WorkloadSpec
+from skep.model.views import PLAIN, ApplyOptions
+from skep.planner.service_spec import image_of
+from skep.planner.stack_service import origin_of
+
+RESOLVE_S = 45.0
+"""Time allowed to find out whether a tag has moved. A registry counts as silent before that."""
+CHECK_S = 10.0
+"""Time allowed for a lookup that only serves a warning."""
+
+
+@dataclass(frozen=True, slots=True)
+class StackImages:
+    """`failed` holds the message of each failed lookup, by workload. Each request needs its own instance."""
+
+    reconciler: Reconciler
+    record: ReadRecord
+    client_logins: ClientLogins
+    recent: RecentImages
+    options: ApplyOptions = PLAIN
+    failed: dict[str, str] = field(default_factory=dict)
+
+    async def choose(self, survey: Survey, spec: WorkloadSpec, *, resolve: bool) -> PinnedImage:
+        """The image that a deploy would pin. Empty if the cluster is unreachable."""
+        if survey.manager:
+            image = await self.recent.choose(
+                survey.cluster.name,
+                survey.manager,
+                spec,
+                survey.services.get(spec.name),
+                resolve=resolve,
+                login=self._login(survey, spec),
+                reuse=self.options.cached_images,
+            )
+        else:
+            record = None if survey.unreachable else await self.reconciler.look_up(spec)
+            image = PinnedImage(record.image, unresolved=record.unresolved) if record else PinnedImage("")
+        self._note(spec, image.unresolved)
+        return image
+
+    def _login(self, survey: Survey, spec: WorkloadSpec) -> str | None:
+        sent: Mapping[str, str] | None = self.options.logins.get(survey.spec.name)
+        return self.client_logins.of(spec) if sent is None else sent.get(image_of(origin_of(spec).body))
+
+    def _note(self, spec: WorkloadSpec, unresolved: Unresolved | None) -> None:
+        if unresolved:
+            self.failed[spec.name] = unresolved.message
+
+    async def check_new(self, survey: Survey, spec: WorkloadSpec) -> None:
+        """Look up a tag only to report a failure. The deploy looks it up again, and waits longer."""
+        if origin_of(spec).resolve_image == "never" or await self.recent.is_copied(survey.cluster.name, spec):
+            return
+        try:
+            async with asyncio.timeout(CHECK_S):
+                await self.choose(survey, spec, resolve=False)
+        except (SkepError, TimeoutError) as error:
+            self.failed[spec.name] = f"could not look up {spec.image}: {str(error) or 'no response in time'}"
+
+    async def moved_tags(self, survey: Survey) -> tuple[str, ...]:
+        """The reasons to deploy an unchanged stack again for its images."""
+        generation = survey.before.generation if survey.before else 0
+        owners = ((one, own.owner) for one in survey.workloads if (own := survey.own_workload(one.name)))
+        deployed = [one for one, owner in owners if owner and owner.generation == generation]
+        return tuple(filter(None, await asyncio.gather(*map(self._moved_tag, deployed))))
+
+    async def _moved_tag(self, spec: WorkloadSpec) -> str:
+        service, before = origin_of(spec).service, await self.record(spec.key)
+        try:
+            async with asyncio.timeout(RESOLVE_S):
+                after = await self.reconciler.look_up(spec)
+        except (SkepError, TimeoutError):
+            return f"service {service} may have a newer image"
+        self._note(spec, after.unresolved)
+        if before.image not in ("", after.image):
+            return f"service {service} has a newer image"
+        return f"the registry of service {service} responds again" if before.unresolved and not after.unresolved else ""
+
+    def warnings(self, survey: Survey) -> list[str]:
+        """A note for each failed lookup."""
+        failed = (one for one in survey.workloads if one.name in self.failed)
+        return [f"warning: service {origin_of(one).service}: {self.failed[one.name]}" for one in failed]
+
+    async def faults(self, survey: Survey) -> list[Fault]:
+        """The services that a deploy would break with a missing tag, or for which `--resolve` cannot be followed."""
+        messages = await asyncio.gather(*(self._fault(survey, one) for one in survey.workloads))
+        paths = (f"services.{origin_of(one).service}.image" for one in survey.workloads)
+        return [Fault(message, path) for message, path in zip(messages, paths, strict=True) if message]
+
+    async def _fault(self, survey: Survey, spec: WorkloadSpec) -> str:
+        live = survey.services.get(spec.name)
+        running = image_of(live.spec) if live else (await self.record(spec.key)).image
+        if "@" not in running or repository(running) != repository(spec.image):
+            return ""
+        is_replaced = not is_of_tag(running, spec.image) and origin_of(spec).resolve_image != "never"
+        if not (is_replaced or self.options.resolve):
+            return ""
+        found = (await self.choose(survey, spec, resolve=self.options.resolve)).unresolved
+        if is_replaced and found and found.failure is LookupFailure.MISSING:
+            if found.is_held and await _is_one_engine(survey):
+                return ""
+            return (
+                f"{found.message}, so the deploy would replace running replicas with ones that cannot start. Push the "
+                "image or correct the tag. If the nodes already have it, use --resolve-image never"
+            )
+        return resolve_fault(found) if self.options.resolve else ""
+
+
+async def _is_one_engine(survey: Survey) -> bool:
+    return len(await survey.manager.nodes() if survey.manager else survey.cluster.engines) == 1
