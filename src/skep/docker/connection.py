@@ -30,6 +30,8 @@ API_MIN = (1, 41)
 """Docker Engine 20.10, the oldest that is tested."""
 API_TESTED = (1, 48)
 """Docker Engine 28.0, the first to mount images. Newer engines are called with this version."""
+API_SWAP = (1, 52)
+"""Docker Engine 29.0. In requests of an older version, it drops a service's SwapBytes and MemorySwappiness."""
 
 
 class _Component(Struct, rename="pascal"):
@@ -190,7 +192,7 @@ class Request:
     """One request. `what` names the action in errors ("start container x"). `data` is JSON or a tar stream.
 
     `registry_auth` is the secret value of X-Registry-Auth. `meaning` classifies error responses. A response longer than
-    `bytes_max` is an error.
+    `bytes_max` is an error. `api` replaces the negotiated version, if the engine supports it.
     """
 
     what: str
@@ -201,6 +203,7 @@ class Request:
     registry_auth: str = field(default="", repr=False)
     meaning: Classifier = answer_kind
     bytes_max: int = ACT_BYTES_MAX
+    api: tuple[int, int] | None = None
 
     @property
     def target(self) -> str:
@@ -256,6 +259,7 @@ class Connection:
         self._session: aiohttp.ClientSession | None = None
         self._route: Route | None = None
         self._version = ""
+        self._newest = API_MIN
         self.classic = False
         self._negotiating = asyncio.Lock()
         self._failure: Exception | None = None
@@ -311,7 +315,7 @@ class Connection:
             answer = VersionAnswer()
         if not answer.api_version:
             raise UnavailableError(f"could not {what} on {self.endpoint}: the server is not a Docker Engine")
-        self.classic = answer.classic
+        self.classic, self._newest = answer.classic, api_version(answer.api_version)
         return chosen_version(answer, self.endpoint)
 
     async def is_classic(self) -> bool:
@@ -370,10 +374,11 @@ class Connection:
         lane: Lane = Lane.ACT,
         registry_auth: str = "",
         meaning: Classifier = answer_kind,
+        api: tuple[int, int] | None = None,
     ) -> bytes:
         """Sends a write request and returns the response body, which may be empty."""
         data = None if body is None else msgspec.json.encode(body)
-        request = Request(what, method, path, query, data, registry_auth, meaning)
+        request = Request(what, method, path, query, data, registry_auth, meaning, api=api)
         return bytes(await self._call(request, timeout_s, lane))
 
     async def create(
@@ -388,6 +393,7 @@ class Connection:
         registry_auth: str = "",
         meaning: Classifier = answer_kind,
         lane: Lane = Lane.ACT,
+        api: tuple[int, int] | None = None,
     ) -> T:
         """POST of `body`, the answer parsed as `type_`."""
         answer = await self.act(
@@ -400,6 +406,7 @@ class Connection:
             lane=lane,
             registry_auth=registry_auth,
             meaning=meaning,
+            api=api,
         )
         return self._parsed(what, answer, type_)
 
@@ -453,7 +460,8 @@ class Connection:
         if request.method != "GET":
             self._access.fence()
         session, route = self._opened()
-        version = f"/v{self._version}" if self._version else ""
+        chosen = _text(request.api) if request.api and request.api <= self._newest else self._version
+        version = f"/v{chosen}" if chosen else ""
         async with session.request(
             request.method,
             f"{route.url}{version}/{request.target}",

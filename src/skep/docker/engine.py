@@ -14,6 +14,7 @@ from msgspec import Struct, json
 from skep.docker import decode
 from skep.docker.connection import (
     ACT_TIMEOUT_S,
+    API_SWAP,
     NO_ACCESS,
     READ_TIMEOUT_S,
     Connection,
@@ -60,7 +61,7 @@ from skep.model.engine import (
 )
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.exec import ExecRequest
-from skep.model.json import Json, JsonObject
+from skep.model.json import Json, JsonObject, object_at
 from skep.model.state import Role
 from skep.ports import DataVolumes
 
@@ -178,7 +179,13 @@ class ServiceCalls:
         what, body = f"create service {spec.get('Name', '')}", placed(spec)
         auth = (await self._credentials(spec)).header if login is None else login
         created = await self._http.create(
-            what, "services/create", _CreatedService, body=body, registry_auth=auth, meaning=service_kind
+            what,
+            "services/create",
+            _CreatedService,
+            body=body,
+            registry_auth=auth,
+            meaning=service_kind,
+            api=_api_for(body),
         )
         return created.ID
 
@@ -202,7 +209,9 @@ class ServiceCalls:
     async def _update(self, service: str, version: int, body: JsonObject, auth: str) -> None:
         what, path = f"update service {service}", f"services/{quote(service)}/update"
         query = [("version", str(version))]
-        await self._http.act(what, "POST", path, query, body=body, registry_auth=auth, meaning=service_kind)
+        await self._http.act(
+            what, "POST", path, query, body=body, registry_auth=auth, meaning=service_kind, api=_api_for(body)
+        )
 
     async def _credentials(self, spec: JsonObject) -> Credentials:
         """Credentials for the nodes to pull the image. The Swarm stores them, as with `--with-registry-auth`."""
@@ -231,6 +240,12 @@ class ServiceCalls:
 def placed(spec: JsonObject) -> JsonObject:
     """The spec, with an empty `Placement` added if it has none."""
     return {**spec, "TaskTemplate": {PLACEMENT: {}, **_template(spec)}}
+
+
+def _api_for(spec: JsonObject) -> tuple[int, int] | None:
+    """An adopted service may have fields that only a newer API keeps."""
+    resources = object_at(spec, "TaskTemplate", "Resources")
+    return API_SWAP if "SwapBytes" in resources or "MemorySwappiness" in resources else None
 
 
 def _template(spec: JsonObject) -> JsonObject:

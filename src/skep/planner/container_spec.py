@@ -4,6 +4,7 @@ import math
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from skep.model.addresses import normal_address
 from skep.model.engine import ClusterKind, Container, EngineState, runs_on
 from skep.model.json import Json, JsonObject, list_at, map_strings, object_at, value_at
 from skep.model.placeholders import OF_NODES, filled, go_template_fields
@@ -585,6 +586,7 @@ def _check(config: JsonObject) -> dict[str, Json]:
 
 def _chosen(host: JsonObject) -> dict[str, Json]:
     wanted = {name: host.get(name) for name in _HOST_FIELDS}
+    wanted["Dns"] = list(map(normal_address, _list(host.get("Dns"))))
     if object_at(wanted["RestartPolicy"]).get("Name") in ("", "no"):
         wanted["RestartPolicy"] = None
     return dict(object_at(pruned(wanted)))

@@ -10,6 +10,7 @@ from enum import IntEnum
 from operator import itemgetter
 
 from skep.model import placeholders
+from skep.model.addresses import normal_address
 from skep.model.dataclass import dataclass
 from skep.model.engine import ARCHITECTURES, architecture
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
@@ -576,7 +577,8 @@ def drift(ours: Json, live: Json, path: str = "") -> tuple[str, ...]:
         return found or (() if isinstance(live, Mapping) or _all_empty(ours) else (path,))
     if isinstance(ours, Sequence) and not isinstance(ours, str):
         return _list_drift(ours, live, path)
-    return () if ours == live else (path,)
+    is_same = ours == live or (path.endswith(".Nameservers") and normal_address(ours) == normal_address(live))
+    return () if is_same else (path,)
 
 
 def changes(ours: JsonObject, live: JsonObject) -> tuple[str, ...]:

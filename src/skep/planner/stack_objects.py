@@ -11,6 +11,7 @@ from copy import deepcopy
 from dataclasses import field, replace
 from graphlib import CycleError, TopologicalSorter
 
+from skep.model.addresses import normal_address
 from skep.model.dataclass import dataclass
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.spec import Spec, StackSpec
@@ -261,7 +262,7 @@ def _network_settings(body: JsonObject) -> dict[str, str]:
     settings["Driver"] = str(body.get("Driver") or "")
     settings["IPAM.Driver"] = str(value_at(body, "IPAM", "Driver") or "")
     for part in ("Subnet", "IPRange", "Gateway"):
-        values = (value_at(pool, part) for pool in list_at(body, "IPAM", "Config"))
+        values = (normal_address(value_at(pool, part)) for pool in list_at(body, "IPAM", "Config"))
         settings[f"IPAM.{part}"] = ", ".join(sorted(str(value) for value in values if value))
     maps = _prefixed("Options", object_at(body, "Options")) | _prefixed("Labels", object_at(body, "Labels"))
     return {path: value for path, value in settings.items() if value} | maps

@@ -8,6 +8,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 
+from skep.model.addresses import normal_address
 from skep.model.dataclass import dataclass
 from skep.model.engine import Node, PinnedImage, Service
 from skep.model.errors import BugError
@@ -251,6 +252,8 @@ def _normalised(value: Json, path: str, ignored: frozenset[str]) -> Json:
     name = path.rpartition(".")[2]
     if name == "Env":
         return {str(entry).partition("=")[0]: entry for entry in list_at(value)} or None
+    if name == "Nameservers":
+        return list(map(normal_address, list_at(value))) or None
     if isinstance(value, Mapping) and name not in _USER_MAPS:
         parts = {key: _normalised(part, f"{path}.{key}", ignored) for key, part in value.items() if key not in ignored}
         value = {key: part for key, part in parts.items() if part is not None}
