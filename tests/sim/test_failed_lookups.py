@@ -60,6 +60,8 @@ def test_resolving_a_new_workload_asks_the_registry_although_the_engines_have_pu
     async def body(farm: Farm) -> None:
         farm.world.registry[TAG] = "sha256:old"
         farm.world.registry_failure = LookupFailure.FAILING
+        farm.watch.asked("web", 3, None)
+        farm.wanted["web"] = 3, TAG
         await asked_again(farm.sim, 3)
         await farm.right(60)
         assert farm.sim.core is not None

@@ -118,7 +118,7 @@ def test_replicas_that_run_a_digest_survive_the_return_from_a_failed_release(mon
         await sim.converged(120)
         assert set(tasks(sim).values()) == {"web:1@sha256:1", "typo:1"}
 
-    monkeypatch.setattr("tests.fakes.engine_local.Image", lambda id, digests: Image(id))  # a copy has no digest
+    monkeypatch.setattr("tests.fakes.engine_local.Image", lambda id, *_: Image(id))  # a copy has no digest
     scenario(body)
 
 

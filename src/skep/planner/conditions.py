@@ -163,7 +163,8 @@ def conditions(
         stated.append(Condition(ConditionType.IMAGE_MISSING, True, "ImageMissing", observed.images_missing))
     if (lookup := desired.unresolved) and (lookup.was_provided or lookup.failure is not LookupFailure.MISSING):
         # Nodes may hold an image that no registry has. If they do not, the pull reports it.
-        stated.append(Condition(ConditionType.IMAGE_UNRESOLVED, True, "ImageUnresolved", lookup.message))
+        reason = "ImageUnresolved" if lookup.was_provided else "Unpinned"  # the latter is usual without internet
+        stated.append(Condition(ConditionType.IMAGE_UNRESOLVED, True, reason, lookup.message))
     if observed.logins_failed:
         stated.append(Condition(ConditionType.LOGIN_FAILED, True, "LoginFailed", observed.logins_failed))
     if observed.promoted_by_hand:

@@ -258,6 +258,12 @@ SIDE_RULES = {
     "ImageMissing": Rule(
         AT_ONCE, "an image cannot be copied to its machines", "Provide the image, or correct Images.", next=""
     ),
+    "ImageUnresolved": Rule(
+        AT_ONCE,
+        "its tag could not be looked up, so an older build may run",
+        "Fix the error. Then apply with --resolve, or deploy the stack again.",
+        next="",
+    ),
     "PromotedByHand": Rule(
         AT_ONCE,
         "a host that it lists as a worker is a manager",
@@ -352,7 +358,15 @@ def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) 
         yield replace(_problem(facts, reason, SIDE_RULES[reason], stated[reason]), attention=Attention.ON_PURPOSE)
     for reason in sorted(stated.keys() & {"DataLeftBehind", "DriftReturns"}):
         yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
-    for reason in ("RollFailed", "RemovedElsewhere", "LeftAlone", "ImageMissing", "PromotedByHand", "LoginFailed"):
+    for reason in (
+        "RollFailed",
+        "RemovedElsewhere",
+        "LeftAlone",
+        "ImageMissing",
+        "ImageUnresolved",
+        "PromotedByHand",
+        "LoginFailed",
+    ):
         if reason in stated and main not in ("Pending", "RolledBack", "RolloutFailed"):
             yield _problem(facts, reason, SIDE_RULES[reason], stated[reason])
 

@@ -76,7 +76,7 @@ export interface Condition {
   sinceSeconds: number;
 }
 
-export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted";
+export type ConditionType = "Available" | "Progressing" | "ReplicaFailure" | "RollRefused" | "Waiting" | "RemediationRestricted" | "NameConflict" | "CrashLooping" | "Unplaceable" | "PartitionSuspected" | "ImagePullFailed" | "ImageMissing" | "ImageUnresolved" | "LoginFailed" | "RolledBack" | "Unreachable" | "HoldsData" | "Unowned" | "Complete" | "WaitingForVolume" | "Unpinned" | "Drifted";
 
 export interface DeleteBody {
   files: Array<FileBody>;
@@ -369,6 +369,7 @@ export interface PinBody {
 
 export interface PlanBody {
   files: Array<FileBody>;
+  registryAuth?: Record<string, Record<string, string>>;
   adopt?: boolean;
   resolve?: boolean;
   kind?: "group" | "workload" | "stack" | null;
