@@ -101,6 +101,14 @@ def test_constraints_that_exclude_the_data_are_refused(by_docker):
     with_database(test)()
 
 
+@with_database
+async def test_a_new_reader_that_could_never_run_beside_the_data_is_refused(shop):
+    await shop.deploy()
+    apart = {"placement": {"constraints": ["node.role==manager"]}}
+    shop.file["services"]["reader"] = {"image": "web:1", "volumes": ["data:/data:ro"], "deploy": apart}
+    assert f"volume {VOLUME} is on node {shop.runs_on()[0]}, which does not meet" in await refusal(shop)
+
+
 @pytest.mark.parametrize(
     ("service", "expected"),
     [

@@ -10,6 +10,7 @@ from tests.sim.controller import managers, workers, workload
 from tests.sim.database import VOLUME, Database, with_database
 
 EMPTY = f"skep volume pin {VOLUME} NODE --force"
+DB = Key.parse("workload/shop_db")
 
 
 async def unmanaged_machines(shop: Database) -> None:
@@ -53,6 +54,20 @@ async def test_the_service_waits_for_a_node_that_is_down(shop):
     node.host.boot()
     assert await shop.problems(90) == {}
     assert shop.runs_on() == shop.copies() == [node.host.name]
+
+
+@with_database
+async def test_a_deploy_names_the_volume_and_the_node_that_it_waits_for(shop):
+    await shop.deploy()
+    node = shop.node()
+    shop.set_node(node, availability="drain")
+    shop.db["environment"] = {"A": "1"}
+    await shop.send()
+    await shop.sim.clock.sleep(15)
+    views = {view.key: view for view in await shop.sim.views()}
+    assert "Unplaceable" not in {one.type for one in views[str(DB)].conditions}
+    [member] = views["stack/shop"].members
+    assert member.detail.startswith(f"waits for volume {VOLUME} on node {node.host.name}")
 
 
 @with_database
@@ -275,6 +290,83 @@ async def test_no_node_is_chosen_until_one_fits(shop):
     shop.set_node(shop.workers[-1], labels={"disk": "ssd"})
     await shop.settle()
     assert shop.runs_on() == shop.labelled() == [shop.workers[-1].host.name]
+
+
+@pytest.mark.parametrize("has_failed", [False, True])
+def test_an_upgrade_changes_nothing_and_the_next_deploy_sets_the_label(has_failed):
+    async def test(shop):
+        shop.core.pins.shared = {"managers"}  # like a version without pins
+        shop.db["deploy"]["update_config"] = {"failure_action": "rollback"}
+        await shop.deploy()
+        if has_failed:
+            shop.sim.world.mark_bad("web:2")
+            shop.db["image"] = "web:2"
+            await shop.send()
+            await shop.sim.clock.sleep(200)
+        tasks, version = shop.tasks(), shop.swarm.services.named("shop_db").version
+        await shop.restart()
+        assert "NotPinned" in await shop.problems(90)
+        assert (shop.labelled(), shop.swarm.services.named("shop_db").version) == ([], version)
+        shop.db["image"] = "web:1"
+        shop.file["services"]["web"] = {"image": "web:1"}
+        await shop.deploy()
+        assert (shop.labelled(), tasks - shop.tasks()) == (shop.runs_on(), set())
+
+    with_database(test)()
+
+
+@pytest.mark.parametrize("count", [0, 1])
+def test_replicas_with_their_own_copies_scale_down_and_up_without_a_user(count):
+    async def test(shop):
+        shop.db["deploy"]["replicas"] = 3
+        await shop.deploy()
+        await shop.core.scale(DB, count, "ann")
+        assert list(await shop.problems()) == ["NotPinned"] * count
+        assert len(shop.runs_on()) == len(await shop.core.pins.stored("managers")) == count
+        await shop.core.scale(DB, 3, "ann")
+        assert (await shop.problems(), len(set(shop.runs_on()))) == ({}, 2)
+
+    with_database(test)()
+
+
+@with_database
+async def test_an_adopted_service_without_replicas_is_not_pinned_blindly(shop):
+    await shop.deploy_with_docker()
+    home = shop.runs_on()
+    await unmanaged_machines(shop)
+    shop.db["deploy"]["replicas"] = 0
+    await shop.deploy_with_docker()
+    shop.swarm.services.named("shop_db").tasks.clear()  # Swarm deletes the tasks of removed replicas
+    await shop.deploy(adopt=True)
+    assert (shop.labelled(), await shop.problems()) == ([], {})
+    await shop.core.scale(DB, 1, "ann")
+    assert f"the node of volume {VOLUME} is unknown" in (await shop.problems())["WaitingForVolume"].cause
+    assert (shop.runs_on(), shop.copies()) == ([], home)
+
+
+@with_database
+async def test_a_job_that_once_ran_elsewhere_does_not_cost_the_database_its_pin(shop):
+    once = {**shop.db["deploy"], "restart_policy": {"condition": "none"}}
+    shop.file["services"]["migrate"] = {**shop.db, "command": ["sh", "-c", "exit 0"], "deploy": once}
+    await shop.deploy_with_docker()
+    home = shop.runs_on()
+    assert len(shop.copies()) == 2
+    await shop.deploy(adopt=True)
+    shop.db["environment"] = {"A": "1"}
+    await shop.deploy()
+    assert (shop.labelled(), shop.runs_on(), shop.pins()) == (home, home, (VOLUME,))
+
+
+@with_database
+async def test_a_reader_that_may_not_run_beside_the_data_stays_where_it_is(shop):
+    apart = {"placement": {"constraints": ["node.role==manager"]}}
+    reader = shop.file["services"]["reader"] = {"image": "web:1", "volumes": ["data:/data:ro"], "deploy": apart}
+    await shop.deploy_with_docker()
+    home = shop.runs_on("shop_reader")
+    await shop.deploy(adopt=True)
+    reader["environment"] = {"A": "1"}
+    await shop.deploy()
+    assert (shop.runs_on("shop_reader"), shop.pins("shop_reader")) == (home, ())
 
 
 def notes(count=1, **fields):

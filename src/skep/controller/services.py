@@ -355,12 +355,13 @@ class ServiceBackend:
             return resolved
         service = {} if desired.hold else workload.rendered.get(FORMAT, {})
         earlier = [spec_of(one.spec) for one in readable(document.history) if one.generation in record.complete]
+        is_sent = workload.spec.restart.once or record.ledger.applied == desired.fingerprint
         user = VolumeUser(
             workload.spec,
             workload.cluster,
             workload.engine,
             _with_platforms({}, service, workload.platforms) if service and workload.platforms else service,
-            fingerprint="" if workload.spec.restart.once else desired.fingerprint,
+            fingerprint="" if is_sent else desired.fingerprint,
             is_asked_anew=workload.is_asked_anew,
             was_deployed={volume for one in earlier if isinstance(one, WorkloadSpec) for volume in kept_volumes(one)},
         )

@@ -52,7 +52,7 @@ class VolumeUser:
     """A workload on a reachable Swarm.
 
     service: the spec of its service, or empty while that may not be sent.
-    fingerprint: that of the spec. Empty for a job, whose service may never show it.
+    fingerprint: that of the spec. Empty for a job or a release that was sent, whose service may never show it.
     is_asked_anew: a user has just deployed it. Only that sets a label, so an upgrade of skep changes nothing.
     was_deployed: the volumes that its earlier deploys have mounted.
     """
@@ -273,8 +273,12 @@ class Pins:
         site = site_of(data, volume)
         pin = site.pin
         if pin is None:
-            is_new = is_deploy and site.state is not VolumeState.LOST
-            return await self._first_pin(user, data, volume, specs) if is_new else None
+            had_replicas = user.spec.name in site.services and user.spec.name not in site.unpinned
+            if not is_deploy or site.state is VolumeState.LOST or (had_replicas and _is_stopped(user)):
+                return None
+            found = await self._first_pin(user, data, volume, specs)
+            # An open place holds only a service that starts. Of several replicas, the one that stays shows the node.
+            return None if isinstance(found, VolumeTrouble) and (had_replicas or _is_stopped(user)) else found
         if (node := successor(data, site)) and (await self.look_for(user.cluster, volume, [node])).has:
             is_back = pin.strayed_to == node.hostname
             pin = replace(pin_to(volume, node, labelled=pin.labelled), strayed_to="" if is_back else pin.strayed_to)
@@ -293,7 +297,7 @@ class Pins:
         volumes, sharers = linked(volume, specs)
         pins = [site_of(data, other).pin for other in volumes - {volume}]
         beside = {pin.node_id for pin in pins if pin and not pin.exempt}
-        was_deployed = volume in user.was_deployed or any(map(data.tasks_of, data.users(volume)))
+        was_deployed = volume in user.was_deployed or bool(data.users(volume))
         found = first_node(Newcomer(volume, user.service, sharers, beside, was_deployed), data, seen)
         return pin_to(volume, found, labelled=True) if isinstance(found, Node) else found
 
@@ -311,6 +315,10 @@ class Pins:
 def _is_remote(volume: Volume) -> bool:
     """A stack file does not say this of an external volume."""
     return volume.driver != "local" or bool(volume.options)
+
+
+def _is_stopped(user: VolumeUser) -> bool:
+    return user.spec.mode == "replicated" and not user.spec.count
 
 
 def _is_deploy(user: VolumeUser, data: SwarmData) -> bool:

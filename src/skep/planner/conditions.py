@@ -170,6 +170,8 @@ def conditions(
     if observed.promoted_by_hand:
         stated.append(Condition(ConditionType.DRIFTED, True, "PromotedByHand", observed.promoted_by_hand))
     if (volume := desired.volume_trouble) and not any(c.type is volume.type for c in stated):
+        if volume.type is ConditionType.WAITING_FOR_VOLUME:  # the reason why Swarm finds no node
+            stated = [c for c in stated if c.type is not ConditionType.UNPLACEABLE]
         stated.append(Condition(volume.type, True, volume.reason, f"{volume.cause}. {volume.advice}"))
     if observed.drifted:
         stated.append(Condition(ConditionType.DRIFTED, True, *observed.drifted))

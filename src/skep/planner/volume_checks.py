@@ -100,7 +100,8 @@ def pin_faults(spec: WorkloadSpec, before: WorkloadSpec | None, sites: Mapping[s
         if site is None or site.pin is None or site.node is None or site.pin.exempt or site.pin.strayed_to:
             continue
         known = before.constraints if before and volume in kept_volumes(before) else ()
-        is_bound = volume in pinned_by(spec) or (spec.name in site.services and site.pin.labelled and spec.count > 1)
+        follows = spec.name in site.services if spec.count > 1 else spec.name not in site.unpinned
+        is_bound = volume in pinned_by(spec) or (site.pin.labelled and spec.mode == "replicated" and follows)
         if is_bound and (new := [one for one in unmet(spec, site.node) if one not in known]):
             yield f"{excluded(site, new)}. Change the constraint, or first {start_empty(volume)}"
 

@@ -190,7 +190,7 @@ def service_pins(
     """The pins of a workload's service, given the sites of its volumes."""
     is_waiting = (live is None and spec.count > 0) or any(t.desired_state in LIVE and not t.node_id for t in tasks)
     constrained = pins_of(live.spec) if live else ()
-    due = [one for one in sites if _is_due(one)]
+    due = [one for one in sites if _is_due(one) and not (live and _stays_apart(spec, one, constrained))]
     binding = [one for one in sites if one.volume in constrained or (live is None and one in due)]
     blocked = [trouble for one in sites if (trouble := _blocked(spec, live, one, is_bound=one in due))]
     absent = [trouble for one in binding if is_waiting and (trouble := _absent(one))]
@@ -208,6 +208,11 @@ def service_pins(
 def _is_due(site: VolumeSite) -> bool:
     """A service that has left its data behind is moved back only on request: it may have written newer data."""
     return site.state is VolumeState.LOST if site.pin is None else site.pin.labelled and not site.pin.strayed_to
+
+
+def _stays_apart(spec: WorkloadSpec, site: VolumeSite, constrained: Collection[str]) -> bool:
+    """Whether a service that only shares the volume has always run elsewhere, so that a pin would stop it for good."""
+    return site.volume not in (*pinned_by(spec), *constrained) and bool(site.node and unmet(spec, site.node))
 
 
 def _is_loose(site: VolumeSite, constrained: Collection[str]) -> bool:

@@ -75,6 +75,7 @@ def _pin(data: SwarmData, volume: str) -> Pin | None:
     if stored or _is_constrained(data, volume):
         return stored
     writers = [s for s in data.services if is_single(s.spec) and volume in local_volumes(s.spec, written=True)]
+    writers = [one for one in writers if not _has_finished(data, one)] or writers
     nodes = {last.id: last for service in writers if (last := _last_node(data, service))}
     if not nodes:
         return None
@@ -85,9 +86,17 @@ def _is_constrained(data: SwarmData, volume: str) -> bool:
     return any(volume in pins_of(service.spec) for service in data.services)
 
 
+def _has_finished(data: SwarmData, service: Service) -> bool:
+    tasks = data.tasks_of(service)
+    return bool(tasks) and max(tasks, key=lambda task: task.created_s).state == "complete"
+
+
 def _last_node(data: SwarmData, service: Service) -> Node | None:
-    """The node on which the service runs, or last ran."""
-    started = [task for task in data.tasks_of(service) if task.state in ("running", "complete") or task.container_id]
+    """The node on which the service runs, or last ran. None while Swarm has yet to choose the replica that stays."""
+    tasks = [task for task in data.tasks_of(service) if task.desired_state != "remove"]
+    if len({task.slot for task in tasks if task.runs}) > 1:
+        return None
+    started = [task for task in tasks if task.state in ("running", "complete") or task.container_id]
     return data.node(max(started, key=lambda task: (task.runs, task.created_s)).node_id) if started else None
 
 
