@@ -91,7 +91,6 @@ def shop(make_skep: MakeSkep, tmp_path_factory: pytest.TempPathFactory) -> Itera
     skep.apply(groups)
     db = {
         "image": postgres.IMAGE,
-        "stop_signal": "SIGINT",
         "volumes": [f"data:{postgres.DATA}"],
         "deploy": {"placement": {"constraints": ["node.role==worker"]}, "restart_policy": {"delay": "1s"}},
     }
@@ -132,6 +131,19 @@ def test_the_database_waits_for_its_killed_node(shop: Shop) -> None:
 
 
 @pytest.mark.slow
+def test_no_second_server_starts_when_a_cut_off_node_returns(shop: Shop) -> None:
+    """The old server has run on. With a client connected, it takes its whole grace period to stop."""
+    engine, (machine, container) = shop.world.skep.engine, shop.verify()
+    docker(shop.world.socket(machine), "exec", "-d", container, "psql", "-c", "SELECT pg_sleep(600)")
+    rule = ("INPUT", "-s", f"{shop.world.skep.subnet}.10", "-j", "DROP")
+    engine.docker("exec", machine.id, "iptables", "-I", *rule)
+    eventually(lambda: f"waits for volume {VOLUME}" in shop.world.skep.call("status").stdout, True)
+    engine.docker("exec", machine.id, "iptables", "-D", *rule)
+    eventually(lambda: container in [id for _, id in shop.servers()], False)
+    shop.verify()
+
+
+@pytest.mark.slow
 def test_its_machine_outlasts_a_rollout_and_a_scale_in(shop: Shop) -> None:
     skep, server = shop.world.skep, shop.verify()
     [other] = [one for one in shop.world.machines("workers") if one != server[0]]
@@ -164,9 +176,10 @@ def test_a_renamed_service_never_runs_beside_its_old_self(shop: Shop) -> None:
 @pytest.mark.slow
 def test_the_pin_follows_a_node_that_leaves_and_joins_again(shop: Shop) -> None:
     skep, (machine, _), old = shop.world.skep, shop.verify(), shop.node()
-    engine, token = shop.world.socket(machine), shop.stack.docker("swarm", "join-token", "-q", "worker")
+    engine = shop.world.socket(machine)
     docker(engine, "swarm", "leave")
     shop.await_waiting()
+    token = shop.stack.docker("swarm", "join-token", "-q", "worker")  # not earlier: skep rotates it after a join
     docker(engine, "swarm", "join", "--token", token, f"{skep.subnet}.10:2377")
     assert shop.verify()[0] == machine
     assert shop.node()["ID"] != old["ID"]

@@ -1,5 +1,7 @@
 """A service with a local volume stays with its data: through outages, releases, adoptions and a lost state."""
 
+from dataclasses import replace
+
 import pytest
 
 from skep.model.engine import Volume
@@ -68,6 +70,23 @@ async def test_a_deploy_names_the_volume_and_the_node_that_it_waits_for(shop):
     assert "Unplaceable" not in {one.type for one in views[str(DB)].conditions}
     [member] = views["stack/shop"].members
     assert member.detail.startswith(f"waits for volume {VOLUME} on node {node.host.name}")
+
+
+@with_database
+async def test_no_second_container_starts_when_a_cut_off_node_returns(shop):
+    shop.file["services"]["dump"] = {"image": "web:1", "volumes": ["data:/data:ro"]}
+    await shop.deploy()
+    await unmanaged_machines(shop)
+    node, service = shop.node(), shop.swarm.services.named("shop_db")
+    [old] = service.tasks
+    shop.sim.world.kernel.timings = replace(shop.sim.world.kernel.timings, task_stop_s=10.0)
+    node.host.sicken(True)
+    await shop.sim.clock.sleep(90)
+    node.host.sicken(False)
+    for _ in range(400):
+        await shop.sim.clock.sleep(0.1)
+        assert old.over or shop.runs_on() == []
+    assert shop.runs_on() == shop.runs_on("shop_dump") == shop.labelled() == [node.host.name]
 
 
 @with_database

@@ -3,6 +3,7 @@
 import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field, replace
 
 from skep.controller import service_pages
@@ -16,9 +17,13 @@ from skep.model.json import JsonObject
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.state import VolumeTrouble
 from skep.model.volumes import (
+    CLOSED,
+    PIN_LABEL,
+    PINNED,
     Pin,
     VolumeSite,
     VolumeState,
+    is_closed,
     is_local,
     kept_volumes,
     local_volumes,
@@ -36,7 +41,7 @@ from skep.planner.volume_pins import (
     pinned_by,
     service_pins,
 )
-from skep.planner.volume_sites import SwarmData, pin_to, site_of, sites, successor
+from skep.planner.volume_sites import SwarmData, must_be_closed, pin_to, site_of, sites, successor
 from skep.ports import Engine, Store
 from skep.store.documents import decode, encode, pin_path, spec_of
 
@@ -68,10 +73,14 @@ class VolumeUser:
 
 @dataclass(frozen=True, slots=True)
 class PinPlan:
-    """A service's pins. They hold once the `changes` are made: each volume's next record, or None to release it."""
+    """A service's pins. They hold once the `changes` are made: each volume's next record, or None to release it.
+
+    turns: the volumes whose labels must be closed or opened, each with its node.
+    """
 
     pins: ServicePins
     changes: Mapping[str, Pin | None] = field(default_factory=dict)
+    turns: Sequence[tuple[str, Node]] = ()
 
 
 class Pins:
@@ -196,6 +205,11 @@ class Pins:
 
     async def carry_out(self, user: VolumeUser, plan: PinPlan) -> None:
         """Make the plan's changes. They are decided again under the lock, because services share volumes and nodes."""
+        for node in {node.id: node for _, node in plan.turns}.values():
+            values = {v: PINNED if is_closed(node, v) else CLOSED for v, one in plan.turns if one.id == node.id}
+            with suppress(ConflictError):  # the node may have returned, so the next reconcile decides again
+                labels = {**node.labels, **{PIN_LABEL + volume: value for volume, value in values.items()}}
+                await user.manager.update_node(node.id, node.version, labels=labels)
         if not plan.changes:
             return
         async with self.lock(user.cluster):
@@ -234,7 +248,7 @@ class Pins:
     async def _has_work(self, user: VolumeUser, own: SwarmData) -> bool:
         """Whether a record or label may have to change."""
         kept = self._kept(user)
-        if own.pins.keys() - set(kept):
+        if own.pins.keys() - set(kept) or _turns(own, kept):
             return True
         for site in (site_of(own, volume) for volume in kept):
             pin = site.pin and await self._with_machine(user.cluster, site.pin)
@@ -255,7 +269,7 @@ class Pins:
             node = data.node(pin.node_id) if pin and pin.labelled else None
             if pin != data.pins.get(volume) or (node and volume not in volumes_on(node)):
                 changes[volume] = pin
-        return self._outcome(user, data, changes)
+        return replace(self._outcome(user, data, changes), turns=_turns(data, self._kept(user)))
 
     def _needless(self, user: VolumeUser, data: SwarmData, specs: Sequence[WorkloadSpec]) -> list[str]:
         """The workload's volumes that have become disposable. Their labels stay until no service depends on them."""
@@ -310,6 +324,11 @@ class Pins:
         return PinPlan(
             service_pins(user.spec, live, data.tasks_of(live) if live else (), found, len(data.nodes)), changes
         )
+
+
+def _turns(data: SwarmData, volumes: Collection[str]) -> list[tuple[str, Node]]:
+    labelled = ((volume, node) for node in data.nodes for volume in volumes_on(node) if volume in volumes)
+    return [(v, node) for v, node in labelled if is_closed(node, v) != must_be_closed(data, v, node)]
 
 
 def _is_remote(volume: Volume) -> bool:

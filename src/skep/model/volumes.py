@@ -21,6 +21,9 @@ PIN_LABEL = "skep.volume."
 PINNED = "pinned"
 """The value of that label."""
 
+CLOSED = "closed"
+"""Its value while a container that Swarm has given up may still write the volume. No new one starts then."""
+
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 """Docker's rule for local volumes. It excludes templates, whose volumes differ from task to task."""
 
@@ -133,14 +136,19 @@ def constraint_of(volume: str) -> str:
 
 def volumes_on(node: Node) -> tuple[str, ...]:
     """The volumes that are pinned to the node."""
-    labels = (name for name, value in node.labels.items() if name.startswith(PIN_LABEL) and value == PINNED)
+    labels = (name for name, value in node.labels.items() if name.startswith(PIN_LABEL) and value in (PINNED, CLOSED))
     return tuple(sorted(name.removeprefix(PIN_LABEL) for name in labels))
+
+
+def is_closed(node: Node, volume: str) -> bool:
+    """Whether the node has the volume's label, but takes none of its services."""
+    return node.labels.get(PIN_LABEL + volume) == CLOSED
 
 
 def with_volumes(node: Node, volumes: Iterable[str]) -> Node:
     """The node with the labels of exactly these volumes."""
     others = {name: value for name, value in node.labels.items() if not name.startswith(PIN_LABEL)}
-    return replace(node, labels=others | {f"{PIN_LABEL}{volume}": PINNED for volume in volumes})
+    return replace(node, labels=others | {PIN_LABEL + v: CLOSED if is_closed(node, v) else PINNED for v in volumes})
 
 
 def pins_of(service: JsonObject) -> tuple[str, ...]:

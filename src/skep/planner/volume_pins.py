@@ -12,6 +12,7 @@ from skep.model.state import ConditionType, VolumeTrouble
 from skep.model.volumes import (
     VolumeSite,
     VolumeState,
+    is_closed,
     is_single,
     kept_volumes,
     pins_of,
@@ -251,6 +252,8 @@ def _absent(site: VolumeSite) -> VolumeTrouble | None:
     if node.availability != "active":
         state = "drained" if node.availability == "drain" else "paused"
         return waiting(f"{waits}, which is {state}", f"Run `skep activate {name_of(node)}`, or {start_empty(volume)}.")
+    if is_closed(node, volume):
+        return waiting(f"{waits}, where its old container has yet to stop", "If this lasts, restart Docker there.")
     return None
 
 

@@ -7,9 +7,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 
 from skep.model.dataclass import dataclass
-from skep.model.engine import Node, Service, Task
+from skep.model.engine import LIVE, Node, Service, Task
 from skep.model.nodes import address_of
-from skep.model.volumes import Pin, VolumeSite, VolumeState, is_single, local_volumes, pins_of, volumes_on
+from skep.model.volumes import Pin, VolumeSite, VolumeState, is_closed, is_single, local_volumes, pins_of, volumes_on
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +114,18 @@ def _state(data: SwarmData, site: VolumeSite) -> VolumeState:
         VolumeState.NOT_PINNED: not pin.labelled or bool(site.unpinned),
     }
     return next((state for state, does in applies.items() if does), VolumeState.PINNED)
+
+
+def must_be_closed(data: SwarmData, volume: str, node: Node) -> bool:
+    """Whether a volume's node must not start its services yet.
+
+    A node that is down may only be cut off. When it returns, Swarm starts the new container without waiting for the old
+    one, and two database servers cannot see each other across containers.
+    """
+    tasks = (task for service in data.users(volume) for task in data.tasks_of(service) if task.node_id == node.id)
+    lingers = any(task.state in ("starting", "running") and task.desired_state not in LIVE for task in tasks)
+    is_down = node.state == "down"
+    return (is_down or lingers) if is_closed(node, volume) else (is_down and lingers)
 
 
 def successor(data: SwarmData, site: VolumeSite) -> Node | None:
