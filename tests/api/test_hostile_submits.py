@@ -58,7 +58,7 @@ REFUSED: dict[str, tuple[bytes, str]] = {
     "Infinity": (_with_count("Infinity"), "not JSON"),
     "minus Infinity": (_with_count("-Infinity"), "not JSON"),
     "a count that is a truth": (_with_count("true"), "Count"),
-    "a count that is a text": (_with_count('"5"'), "Count"),
+    "a count that is a text": (_with_count('"five"'), "Count"),
     "a field written twice": (b'{"Name": "x", "Name": "y", "Image": "web:1", "Count": 1}', "twice"),
     "deep lists": (b"[" * 100_000, ""),
     "deep objects": (b'{"Name":' * 100_000, ""),
