@@ -121,6 +121,7 @@ def test_json_is_what_the_server_said(shell: Shell) -> None:
     shown = json.loads(shell.skep("workload", "describe", "web", "-o", "json").out)
     assert shown["members"]
     assert shown["endpoints"]
+    assert shown.pop("volumes") == []
     assert {**shown, "members": [], "endpoints": []} == status["workloads"][0]
 
 
