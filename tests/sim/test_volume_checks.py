@@ -3,7 +3,7 @@
 import pytest
 
 from skep.model.engine import Volume
-from skep.model.errors import InvalidError
+from skep.model.errors import InvalidError, RefusedError
 from skep.model.spec import Key, Kind
 from skep.model.views import DryRun
 from skep.specs.parse import SourceFile
@@ -73,6 +73,62 @@ async def test_a_stopped_orphan_is_no_obstacle(shop):
     shop.file["services"] = {"postgres": shop.db}
     await shop.deploy()
     assert shop.runs_on("shop_postgres") == shop.copies()
+
+
+async def renamed_while_stopped(shop) -> None:
+    await shop.deploy()
+    await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), 0, "ann")
+    await shop.settle()
+    never_two(shop, "shop_db", "shop_postgres")
+    shop.file["services"] = {"postgres": shop.db}
+    await shop.deploy()
+
+
+@with_database
+async def test_a_stopped_orphan_is_not_scaled_up_beside_its_successor(shop):
+    await renamed_while_stopped(shop)
+    with pytest.raises(RefusedError, match=f"shop_db would write to volume {VOLUME} while shop_postgres still does"):
+        await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), 1, "ann")
+    for name, count in (("shop_postgres", 0), ("shop_db", 1)):
+        await shop.core.scale(Key(Kind.WORKLOAD, name), count, "ann")
+        await shop.settle()
+    assert shop.runs_on() == shop.copies()
+
+
+@with_database
+async def test_sharers_of_one_file_scale_down_and_up(shop):
+    shop.file["services"]["twin"] = shop.db
+    await shop.deploy()
+    for count in (0, 1):
+        await shop.core.scale(Key(Kind.WORKLOAD, "shop_db"), count, "ann")
+        await shop.settle()
+    assert shop.runs_on() == shop.runs_on("shop_twin")
+
+
+@with_database
+async def test_a_rollback_starts_no_second_writer(shop):
+    await renamed_while_stopped(shop)
+    key = shop.spec().key
+    await shop.core.rollback(key, 1, "ann")
+    await shop.settle()
+    for request in (shop.core.dry_run(key, DryRun("rollback", to=2)), shop.core.rollback(key, 2, "ann")):
+        with pytest.raises(RefusedError, match=f"shop_postgres would write to volume {VOLUME} while shop_db still"):
+            await request
+
+
+@pytest.mark.parametrize("has_finished", [False, True])
+def test_a_service_without_restarts_is_a_writer_while_it_runs(has_finished):
+    async def test(shop):
+        shop.db["deploy"]["restart_policy"] = {"condition": "none"}
+        shop.db |= {"command": ["sh", "-c", "exit 0"]} if has_finished else {}
+        await shop.deploy()
+        shop.file["services"] = {"postgres": shop.db}
+        if has_finished:
+            await shop.deploy()
+        else:
+            assert "Use --prune" in await refusal(shop)
+
+    with_database(test)()
 
 
 def stored_in(name, **fields):

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from skep.model.engine import Volume
+from skep.model.errors import UnavailableError
 from skep.model.overview import Attention
 from skep.model.spec import Key
 from skep.store.memory import MemoryStore
@@ -299,6 +300,46 @@ async def test_a_node_that_does_not_respond_is_not_taken_for_empty(shop):
     assert f"on node {node.host.name}" in (await shop.problems())["WaitingForVolume"].cause
     await shop.settle()
     assert shop.runs_on() == shop.copies() == [node.host.name]
+
+
+@pytest.mark.parametrize("index", [0, 1])
+def test_machines_that_are_not_listed_yet_are_not_taken_for_empty(index):
+    async def test(shop):
+        host = shop.workers[index].host
+        host.volumes[VOLUME] = Volume(VOLUME, {}, 0.0)
+        await shop.life.kill()
+        shop.life = shop.sim.begin()
+        shop.sim.core, plugin = shop.core, shop.sim.plugins.instance("instance-sim")
+        describe = plugin.describe
+
+        async def only_managers(tags):
+            if "workers" in tags.values():
+                raise UnavailableError("no answer")
+            return await describe(tags)
+
+        plugin.describe = only_managers
+        await shop.life.ready()
+        await shop.send()
+        assert "group workers" in (await shop.problems(100))["WaitingForVolume"].cause
+        plugin.describe = describe
+        await shop.settle()
+        assert shop.runs_on() == shop.copies() == [host.name]
+
+    with_database(test)()
+
+
+@with_database
+async def test_a_sharer_that_has_strayed_is_named(shop):
+    shop.file["services"]["dump"] = dict(shop.db)
+    shop.set_node(shop.workers[0], availability="pause")
+    await shop.deploy_with_docker()
+    shop.set_node(shop.workers[0], availability="active")
+    await shop.deploy(adopt=True)
+    shop.sim.world.kill_task("shop_dump")
+    await shop.sim.clock.sleep(90)
+    assert shop.runs_on("shop_dump") != shop.runs_on()
+    causes = {one.cause for one in await shop.core.problems() if one.reason == "DataLeftBehind"}
+    assert {cause.partition(" on node ")[0] for cause in causes} == {"started", "shop_dump started"}
 
 
 @with_database

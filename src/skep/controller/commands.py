@@ -151,6 +151,11 @@ class Commands:
         """Say what admitted specs mean for data. Call this before they are stored."""
         return await self._volumes.notes(_data_requests(specs, surveys)) if self._volumes else {}
 
+    async def data_faults(self, survey: "Survey") -> Sequence[Fault]:
+        """The reasons why a stack's deploy would harm data."""
+        key = survey.spec.key
+        return (await self._volumes.faults(_data_requests((), {key: survey}))).get(key, ()) if self._volumes else ()
+
     async def check_hosts(self, parsed: Sequence[ParsedSpec], options: ApplyOptions) -> Mapping[Key, tuple[str, ...]]:
         """Log in to the hosts of admitted specs, and return each group's notes. Raises InvalidError."""
         return await HostChecks(self._hosts).check(parsed, adopt=options.adopt)
@@ -434,6 +439,8 @@ class Commands:
             await self._validator.check(parse([SourceFile("scale", to_json(spec).decode())]))
         elif not 0 <= count <= COUNT_MAX:
             raise InvalidError([Fault(f"must be between 0 and {COUNT_MAX}", "Count")])
+        elif self._volumes and isinstance(spec, WorkloadSpec) and (faults := await self._volumes.scaling_faults(spec)):
+            raise RefusedError("\n".join(faults))
         return spec
 
     async def rollback(
@@ -456,7 +463,7 @@ class Commands:
             return _Update(spec, self._author(who, why or f"rollback to generation {generation}"))
 
         async def stack_rolled_back(document: SpecDocument) -> _Update:
-            rollback = await self._stacks().admit_rollback(document, to)
+            rollback = await self._stacks().admit_rollback(document, to, self.data_faults)
             author = self._author(who, why or f"rollback to generation {rollback.deploy.restores}")
             return _Update(rollback.spec, author, rollback.deploy, rollback.plan.stack, rollback.outside)
 

@@ -104,7 +104,7 @@ class DryRuns:
 
     async def _rollback(self, document: SpecDocument, to: int | None) -> PlanView:
         if document.key.kind is Kind.STACK:
-            rollback = await self.stacks().admit_rollback(document, to)
+            rollback = await self.stacks().admit_rollback(document, to, self.commands.data_faults)
             return replace(rollback.plan, changed=(), fields=(), restores=rollback.deploy.restores)
         complete = complete_generations(await self.record(document.key))
         spec, generation = await self.commands.rolled_back(document, to, complete)

@@ -23,7 +23,7 @@ from skep.model.engine import LIVE, Node, Task
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.nodes import address_of
 from skep.model.spec import GroupSpec, Key, Kind, WorkloadSpec
-from skep.model.state import Life, Member
+from skep.model.state import EVERYTHING, Life, Member
 from skep.ports import Engine, Engines, Plugins, Reachable, can
 from skep.specs.endpoints import node_endpoint
 from skep.specs.hidden_values import NO_VALUES, HiddenValues
@@ -261,10 +261,15 @@ class NodeEngines:
         )
 
     async def if_known(self, cluster: str, node: Node) -> Engine | None:
-        """Like `of_node`, but returns None if the node has no endpoint."""
+        """Like `of_node`, but returns None if the node has no endpoint, and is no machine of an unlisted group."""
         try:
             return await self.of_node(cluster, node)
         except NoNodeEndpointError:
+            for group in await self._catalog.list(Kind.GROUP):
+                seen = self._seen(group.key)
+                is_silent = seen is not None and seen.cluster == cluster and EVERYTHING in seen.observed.silent
+                if is_silent or (seen is None and not group.fault and self._reachable(group)):
+                    raise UnavailableError(f"the machines of group {group.key.name} are not listed yet") from None
             return None
 
     async def machine_of(self, cluster: str, node_id: str) -> str:

@@ -8,6 +8,7 @@ from typing import TypeVar
 from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.engines import StaticClusters
 from skep.controller.repository import SpecCatalog
+from skep.controller.stacks.workloads import wanted_workloads
 from skep.controller.volume_pins import Pins
 from skep.controller.workload_index import stack_term
 from skep.controller.workloads import CONTAINERS
@@ -17,7 +18,16 @@ from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views import ChangeView, PlanView, StackPlanView
 from skep.model.volumes import VolumeSite, kept_volumes
 from skep.planner.object_problems import listing
-from skep.planner.volume_checks import live_writer, pin_faults, second_writers, site_note, unpinned_data, writer_of
+from skep.planner.volume_checks import (
+    Writer,
+    live_writer,
+    pin_faults,
+    revived_writers,
+    second_writers,
+    site_note,
+    unpinned_data,
+    writer_of,
+)
 from skep.planner.volume_pins import pinned_by, unmet
 from skep.planner.volume_sites import SwarmData, name_of, site_of
 from skep.specs.canonical import to_json
@@ -58,6 +68,11 @@ class _Cluster:
     swarm: SwarmData | None = None
     sites: Mapping[str, VolumeSite] = field(default_factory=dict)
 
+    def writers(self) -> dict[str, Writer]:
+        """By name. A live service overrules its stored spec."""
+        found, swarm = {name: writer_of(spec) for name, spec in self.stored.items()}, self.swarm
+        return found | ({one.name: live_writer(one, swarm.tasks_of(one)) for one in swarm.services} if swarm else {})
+
 
 @dataclass(frozen=True, slots=True)
 class VolumeChecks:
@@ -74,8 +89,7 @@ class VolumeChecks:
         found: dict[Key, list[Fault]] = {}
         request = {spec.name: writer_of(spec) for one in requests for spec in one.workloads}
         for one, cluster in await self._clusters(requests):
-            running = {name: writer_of(spec) for name, spec in cluster.stored.items()}
-            running |= {live.name: live_writer(live) for live in (cluster.swarm.services if cluster.swarm else ())}
+            running = cluster.writers()
             owned = await self.catalog.workloads_with([stack_term(one.key.name)]) if one.key.kind is Kind.STACK else ()
             deleted = [document.key.name for document in owned if document.removed]
             for spec in one.workloads:
@@ -86,6 +100,15 @@ class VolumeChecks:
                 for text in pin_faults(spec, cluster.stored.get(spec.name), cluster.sites):
                     faults.append(Fault(text, f"{of}deploy.placement.constraints" if of else "Constraints"))
         return found
+
+    async def scaling_faults(self, spec: WorkloadSpec) -> list[str]:
+        """The reasons to refuse a new count of a stack's service."""
+        stack = await self.catalog.get(Key(Kind.STACK, spec.stack.stack)) if spec.stack else None
+        if stack is None or stack.fault:
+            return []
+        declared = [one.name for one in wanted_workloads(stack.spec, spec.cluster).values()]
+        read = await self._clusters([DataRequest(spec.key, [spec])])
+        return [text for _, cluster in read for text in revived_writers(writer_of(spec), cluster.writers(), declared)]
 
     async def notes(self, requests: Sequence[DataRequest]) -> dict[Key, tuple[str, ...]]:
         """What each object's plan says about data. It repeats nothing that was true of the stored spec."""

@@ -294,8 +294,8 @@ class Pins:
             # An open place holds only a service that starts. Of several replicas, the one that stays shows the node.
             return None if isinstance(found, VolumeTrouble) and (had_replicas or _is_stopped(user)) else found
         if (node := successor(data, site)) and (await self.look_for(user.cluster, volume, [node])).has:
-            is_back = pin.strayed_to == node.hostname
-            pin = replace(pin_to(volume, node, labelled=pin.labelled), strayed_to="" if is_back else pin.strayed_to)
+            to, by = ("", "") if pin.strayed_to == node.hostname else (pin.strayed_to, pin.strayed_by)
+            pin = replace(pin_to(volume, node, labelled=pin.labelled), strayed_to=to, strayed_by=by)
         elif site.node and not stored and not pin.labelled:
             is_remote = (await self.look_for(user.cluster, volume, [site.node])).remote
             pin = replace(pin, exempt="remote") if is_remote else pin

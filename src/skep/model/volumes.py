@@ -37,7 +37,7 @@ class Pin:
     joined_s: when the node joined.
     machine: its member of a group, if known.
     labelled: the node has the label. Otherwise skep has only seen the volume in use there.
-    strayed_to: another node on which a service has since written a volume of this name.
+    strayed_to: another node on which a service, `strayed_by`, has since written a volume of this name.
     exempt: why it gets no label: the node mounts it from elsewhere, or its writers run on several nodes.
     """
 
@@ -49,6 +49,7 @@ class Pin:
     machine: str = ""
     labelled: bool = False
     strayed_to: str = ""
+    strayed_by: str = ""
     exempt: Literal["", "remote", "split"] = ""
 
     @property

@@ -4,7 +4,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from skep.model.dataclass import dataclass
-from skep.model.engine import Service
+from skep.model.engine import Service, Task
 from skep.model.images import repository
 from skep.model.json import list_at, object_at, value_at
 from skep.model.service_drain import written_mounts
@@ -31,30 +31,36 @@ def _data_mounts(spec: WorkloadSpec) -> list[Mount]:
 
 @dataclass(frozen=True, slots=True)
 class Writer:
-    """A service that keeps running, with the volumes and host paths that it writes."""
+    """A service, with the volumes and host paths that it writes.
+
+    once: it is never restarted, as a job. `is_busy`: one of its tasks is known to run.
+    """
 
     name: str
     sources: frozenset[str]
     program: tuple[object, ...]
     stack: str = ""
+    once: bool = False
+    is_busy: bool = False
 
 
 def writer_of(spec: WorkloadSpec) -> Writer:
-    """Jobs and stopped services write nothing."""
-    runs = not spec.restart.once and (spec.count or spec.mode == "global")
+    """A stopped service writes nothing."""
+    runs = spec.count or spec.mode == "global"
     sources = frozenset(one.source for one in _data_mounts(spec) if runs and one.source and "{{" not in one.source)
     program = (repository(spec.image), spec.command, spec.args)
-    return Writer(spec.name, sources, program, spec.stack.stack if spec.stack else "")
+    return Writer(spec.name, sources, program, spec.stack.stack if spec.stack else "", spec.restart.once)
 
 
-def live_writer(service: Service) -> Writer:
+def live_writer(service: Service, tasks: Sequence[Task]) -> Writer:
     """Like `writer_of`, for a service that skep may not manage."""
     spec, container = service.spec, object_at(service.spec, "TaskTemplate", "ContainerSpec")
     is_once = is_job(spec) or value_at(spec, "TaskTemplate", "RestartPolicy", "Condition") == "none"
-    mounts = () if is_once or not replicas_of(spec) else written_mounts(service)
+    mounts = written_mounts(service) if is_once or replicas_of(spec) else ()
     sources = frozenset(str(one["Source"]) for one in mounts if one.get("Source"))
     program = (repository(image_of(spec)), *(tuple(list_at(container, key)) for key in ("Command", "Args")))
-    return Writer(service.name, sources, program, service.labels.get(NAMESPACE_LABEL, ""))
+    is_busy = any(task.state == "running" for task in tasks)
+    return Writer(service.name, sources, program, service.labels.get(NAMESPACE_LABEL, ""), is_once, is_busy)
 
 
 def second_writers(
@@ -66,10 +72,10 @@ def second_writers(
     stacks.
     """
     new = request[spec.name]
-    taken = new.sources - (running[new.name].sources if new.name in running else frozenset())
+    taken = _taken(new, running)
     for old in (one for name, one in running.items() if name != new.name and name not in pruned):
         kept = request[old.name].sources if old.name in request else frozenset()
-        if not (both := sorted(taken & (old.sources - kept))):
+        if not (both := sorted(taken & (old.sources - kept))) or not _may_overlap(new, old):
             continue
         if old.name in request:
             advice = f"First deploy without the mount on {old.name}, or scale that to 0"
@@ -79,8 +85,32 @@ def second_writers(
             advice = f"Remove {old.name} first, or scale it to 0. If they are meant to share it, apply them together"
         else:
             continue
-        harm = f"{new.name} would write to {_named(both)} while {old.name} still does, which can destroy the data"
-        yield f"{harm}. {advice}"
+        yield f"{_harm(new, old, both)}. {advice}"
+
+
+def revived_writers(new: Writer, running: Mapping[str, Writer], declared: Collection[str]) -> Iterator[str]:
+    """Refuse to scale a stack's service up from 0 beside itself under another name. `declared` are in the file."""
+    for old in running.values():
+        is_renamed = _is_twin(new, old) and not (new.name in declared and old.name in declared)
+        if is_renamed and _may_overlap(new, old) and (both := sorted(_taken(new, running) & old.sources)):
+            yield f"{_harm(new, old, both)}. Scale {old.name} to 0 first"
+
+
+def _taken(new: Writer, running: Mapping[str, Writer]) -> frozenset[str]:
+    return new.sources - (running[new.name].sources if new.name in running else frozenset())
+
+
+def _is_twin(new: Writer, old: Writer) -> bool:
+    return bool(old.stack) and (old.stack, old.program) == (new.stack, new.program)
+
+
+def _may_overlap(new: Writer, old: Writer) -> bool:
+    """Jobs share data freely. But a server may be declared without restarts too, and then be renamed."""
+    return not (new.once or old.once) or (old.is_busy and _is_twin(new, old))
+
+
+def _harm(new: Writer, old: Writer, sources: Sequence[str]) -> str:
+    return f"{new.name} would write to {_named(sources)} while {old.name} still does, which can destroy the data"
 
 
 def _named(sources: Sequence[str]) -> str:

@@ -196,7 +196,7 @@ def service_pins(
     blocked = [trouble for one in sites if (trouble := _blocked(spec, live, one, is_bound=one in due))]
     absent = [trouble for one in binding if is_waiting and (trouble := _absent(one))]
     own = [one for one in sites if live and one.volume in pinned_by(spec)]
-    strayed = [_left_behind(one) for one in own if one.state is VolumeState.LEFT_BEHIND]
+    strayed = [_left_behind(spec, one) for one in own if one.state is VolumeState.LEFT_BEHIND]
     loose = [_not_pinned(one) for one in own if node_count > 1 and _is_loose(one, constrained)]
     return ServicePins(
         kept=kept_volumes(spec),
@@ -223,7 +223,7 @@ def _is_loose(site: VolumeSite, constrained: Collection[str]) -> bool:
 def _blocked(spec: WorkloadSpec, live: Service | None, site: VolumeSite, *, is_bound: bool) -> VolumeTrouble | None:
     """Why the workload's spec must not be sent."""
     if live is None and site.state is VolumeState.LEFT_BEHIND and site.volume in pinned_by(spec):
-        return waiting(_left_behind(site).cause, _left_behind(site).advice)
+        return waiting(_left_behind(spec, site).cause, _left_behind(spec, site).advice)
     if is_bound and site.node and site.volume in pinned_by(spec) and (excluding := unmet(spec, site.node)):
         return waiting(excluded(site, excluding), f"Change the constraint, or {start_empty(site.volume)}.")
     return None
@@ -257,13 +257,14 @@ def _absent(site: VolumeSite) -> VolumeTrouble | None:
     return None
 
 
-def _left_behind(site: VolumeSite) -> VolumeTrouble:
+def _left_behind(spec: WorkloadSpec, site: VolumeSite) -> VolumeTrouble:
     assert site.pin is not None
     volume, old, new = site.volume, site.pin.node_name, site.pin.strayed_to
+    who = "" if site.pin.strayed_by in ("", spec.name) else f"{site.pin.strayed_by} "
     return VolumeTrouble(
         ConditionType.UNPINNED,
         "DataLeftBehind",
-        f"started on node {new} without the data of volume {volume}, which is on node {old}",
+        f"{who}started on node {new} without the data of volume {volume}, which is on node {old}",
         f"Both copies are kept. Return to the data with `skep volume pin {volume} {old} --force`, or keep the new "
         f"copy with `skep volume pin {volume} {new} --force`.",
     )

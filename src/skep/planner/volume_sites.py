@@ -46,8 +46,9 @@ def site_of(data: SwarmData, volume: str) -> VolumeSite:
     unpinned = [one for one in users if is_single(one.spec) and volume not in pins_of(one.spec)]
     if pin and not (pin.exempt or pin.strayed_to):
         writers = [one for one in unpinned if volume in local_volumes(one.spec, written=True)]
-        running = (data.node(task.node_id) for one in writers for task in data.tasks_of(one) if task.runs)
-        pin = replace(pin, strayed_to=next((name_of(one) for one in running if one and one.id != pin.node_id), ""))
+        running = ((data.node(task.node_id), one) for one in writers for task in data.tasks_of(one) if task.runs)
+        to, by = next(((name_of(at), one.name) for at, one in running if at and at.id != pin.node_id), ("", ""))
+        pin = replace(pin, strayed_to=to, strayed_by=by)
     site = VolumeSite(volume, VolumeState.UNKNOWN, pin, node, _names(users), _names(unpinned))
     return replace(site, state=_state(data, site))
 

@@ -80,13 +80,15 @@ class StackRequests:
     def _images(self, options: ApplyOptions) -> StackImages:
         return replace(self.services.images, options=options, failed={})
 
-    async def admit_rollback(self, document: SpecDocument, to: int | None) -> Rollback:
+    async def admit_rollback(
+        self, document: SpecDocument, to: int | None, data_faults: Callable[[Survey], Awaitable[Sequence[Fault]]]
+    ) -> Rollback:
         """Choose the revision to restore, and plan it. Raises RefusedError if a deploy of it would be refused."""
         outside = await self.outside_deploy(document)
         target = rollback_target(with_revision(document, outside) if outside else document, to)
         spec, deploy = restored(document, target, await OwnedWorkloads(self.catalog).of(document.key.name))
         survey = replace(await self._survey(spec, [spec]), rollback=deploy)
-        if faults := list(stack_faults(survey, adopt=False)):
+        if faults := [*stack_faults(survey, adopt=False), *await data_faults(survey)]:
             heading = (
                 f"cannot roll back {spec.key} to generation {deploy.restores}. Fix this, or deploy from the files:"
             )
