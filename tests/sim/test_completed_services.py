@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from skep.cli.tables import DETAIL, STATE
+from tests.api.bodies import as_json
 from tests.sim.controller import workers, workload
 from tests.sim.stack_project import Project, simulated
 
@@ -98,6 +100,14 @@ def test_a_removed_one_shot_returns_only_for_a_changed_spec(in_stack: bool) -> N
 
 
 @simulated
+async def test_status_says_that_a_ready_service_has_completed(project: Project) -> None:
+    await OneShot(project, in_stack=True).release()
+    shown = {one.name: [cell(as_json(one)) for _, cell in (STATE, DETAIL)] for one in await project.sim.views()}
+    for name, has_completed in (("shop_migrate", True), ("shop_db", False)):
+        assert (shown[name][0], shown[name][1].startswith("Completed")) == ("Ready", has_completed)
+
+
+@simulated
 async def test_a_one_shot_that_has_not_completed_returns(project: Project) -> None:
     await project.sim.apply({**workload("migrate", 1, "web:1"), "Restart": "never"})
     await project.sim.clock.sleep(60)
@@ -133,3 +143,29 @@ async def test_a_change_during_an_update_is_no_failure_of_that_update(project: P
             await project.sim.clock.sleep(0.001)
     await project.settle()
     assert not [event.message for event in await project.core.events(0, 0) if "still differs" in event.message]
+
+
+@pytest.mark.parametrize("resolve_image", ["always", "changed"])
+def test_a_deploy_after_docker_removed_the_stack_says_whether_the_one_shot_runs(resolve_image: str) -> None:
+    async def body(project: Project) -> None:
+        services = project.swarm.services
+        project.file["services"]["migrate"] = {"image": "web:1", "command": ["exit 0"], "secrets": ["key"]}
+        project.web["depends_on"] = {"migrate": {"condition": "service_completed_successfully"}}
+        await project.deploy(resolve_image=resolve_image)
+        for name in ("shop_web", "shop_db", "shop_migrate"):
+            services.remove(name)
+        project.swarm.objects.all.clear()
+        await project.sim.clock.sleep(90)
+        for change, created in (("configured", 2), ("unchanged", 0), ("unchanged", 0)):
+            plan = await project.deploy(resolve_image=resolve_image)
+            [migrate] = [one for one in plan.services if one.name == "shop_migrate"]
+            assert (project.change, plan.totals.created, migrate.change) == (change, created, "unchanged")
+            assert "removed outside skep" in migrate.note
+            assert services.find("shop_migrate") is None
+            await project.restart()
+        project.sim.world.registry["web:1"] = f"sha256:{'1' * 64}"
+        plan = await project.deploy(resolve_image=resolve_image)
+        is_new = resolve_image == "always"
+        assert (plan.totals.created, services.find("shop_migrate") is not None) == (is_new, is_new)
+
+    simulated(body)()

@@ -231,7 +231,14 @@ def _detail(view: View) -> str:
         hint = f"orphaned: {', '.join(orphans)} (deploy with --prune to remove)"
         return "; ".join(filter(None, (shown_state(view).detail, hint)))
     nodes = [f"{one['node']} is {word}" for one in view["members"] if (word := _unavailable(one))]
-    return "; ".join(filter(None, (shown_state(view).detail, ", ".join(nodes) if view["kind"] == "group" else "")))
+    remark = ", ".join(nodes) if view["kind"] == "group" else "Completed" if _has_completed(view) else ""
+    return "; ".join(filter(None, (shown_state(view).detail, remark)))
+
+
+def _has_completed(view: View) -> bool:
+    """Whether a workload is Ready because all its replicas have ended. Older servers do not count them."""
+    is_ready = view["kind"] == "workload" and state_of(view).word == "Ready"
+    return is_ready and 0 < view["desired"] <= view.get("completed", 0)
 
 
 def _unavailable(member: View) -> str:

@@ -93,7 +93,7 @@ class ServicePreview:
         warning = _placement_warning(spec, swarm)
         own, record = survey.own_workload(spec.name), await self.record(spec.key)
         if live is None and own and record.ledger.completed and _is_same_job(spec_of(own.spec), spec):
-            return ServicePlanView(spec.name, "unchanged", note=_COMPLETED)
+            return await self._of_removed_job(survey, spec, record.image, resolve)
         if live is None or (stored and stored.removed):
             await self.images.check_new(survey, spec)
             return ServicePlanView(spec.name, "created", note=warning)
@@ -129,6 +129,16 @@ class ServicePreview:
             restarts=min(dirty, replicas, spec.count if is_scaled else replicas),
             note="; ".join(filter(None, (note, warning))),
         )
+
+    async def _of_removed_job(self, survey: Survey, spec: WorkloadSpec, ran: str, resolve: bool) -> ServicePlanView:
+        """A service that completed with the image `ran`, and that another tool removed, returns for another image."""
+        if pin := survey.restored_image(spec.name):
+            image = pin.image
+        else:
+            image = (await self.images.choose(survey, spec, resolve=True)).reference if resolve else ran
+        if image == ran:
+            return ServicePlanView(spec.name, "unchanged", note=_COMPLETED)
+        return ServicePlanView(spec.name, "created", note="the job runs again, with another image")
 
     async def _from_workload(
         self, survey: Survey, spec: WorkloadSpec, resolve: bool, hidden: HiddenValues
