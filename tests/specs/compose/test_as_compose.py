@@ -105,6 +105,32 @@ def test_compose_does_not_restart_by_default(line: str, policy: object, is_warne
     assert ["after exit code 0 (web)" in one.message for one in read(web(line)).warnings] == [True] * is_warned
 
 
+@pytest.mark.parametrize(
+    ("db", "condition", "change", "keys", "is_warned"),
+    [
+        ("", "started", "created", [], True),
+        ("deploy: {replicas: 2}", "started", "created", [], True),
+        ("", "started", "configured", ["image"], True),
+        ("", "started", "unchanged", [], False),
+        ("", "completed_successfully", "created", [], False),
+        ("restart: unless-stopped", "started", "created", [], False),
+        ("restart: 'no'", "started", "created", [], False),
+        ("deploy: {restart_policy: {condition: any}}", "started", "created", [], False),
+        ("deploy: {mode: replicated-job}", "started", "created", [], False),
+    ],
+)
+def test_a_new_or_changed_service_that_is_never_restarted_gets_a_warning(
+    db: str, condition: str, change: str, keys: list[str], is_warned: bool
+) -> None:
+    text = web("restart: always", f"depends_on: {{db: {{condition: service_{condition}}}}}")
+    stack = read(f"{text}  db:\n    image: a\n    {db}", compose=True)
+    changes = [ServiceChange("st_web", "configured", ["image"]), ServiceChange("st_db", change, keys)]
+    found = stack.warnings_for(changes, plain_engine=False)
+    assert [(one.line, one.path) for one in found if "`restart: unless-stopped`" in one.message] == [
+        (6, "services.db")
+    ] * is_warned
+
+
 def test_container_names_and_links_become_host_names() -> None:
     text = web("links: ['db:postgres']") + "  db: {image: a, container_name: shop-db}"
     stack = read(text, compose=True)

@@ -43,10 +43,13 @@ def _link(service: Section, link: Section, services: Section, report: Report) ->
 def warn_about_restarts(project: Section, awaited: Collection[str], report: Report) -> None:
     """Name the services that may count on Compose's default, which never restarts a container.
 
-    Most services of most stack files have no restart policy and never exit. So this takes a hint: a command of the
-    service's own, a `restart` on another service, or the file's name.
+    Most services of most stack files have no restart policy and never exit. So without --compose this takes a hint:
+    a command of the service's own, a `restart` on another service, or the file's name.
     """
     services = project.section("services")
+    if report.as_compose:
+        _warn_about_no_restart(services, awaited, report)
+        return
     has_restart = any("restart" in service for service in services.values())
     names = [
         name
@@ -60,3 +63,15 @@ def warn_about_restarts(project: Section, awaited: Collection[str], report: Repo
         listed = shortened(", ".join(names), QUOTED_MAX)
         message = f"without `restart`, a service is started again even after exit code 0 ({listed})"
         report.unlike_compose(services[names[0]].place, message, f"services.{names[0]}.restart")
+
+
+def _warn_about_no_restart(services: Section, awaited: Collection[str], report: Report) -> None:
+    message = (
+        "without `restart`, this service is never started again after an exit, a crash or a reboot; "
+        'add `restart: unless-stopped`, or `restart: "no"` if it should run once'
+    )
+    for name, service in services.items():
+        deploy = service.section("deploy")
+        has_policy = service.get("restart") or deploy.get("restart_policy") is not None
+        if not (has_policy or name in awaited or deploy.get("mode", "").endswith("-job")):
+            report.warn_occasionally(services.at(name), message, f"services.{name}")
