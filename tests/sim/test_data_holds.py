@@ -37,11 +37,12 @@ def machines(shop: Database) -> set[str]:
     return {one.id for one in shop.sim.world.group("workers")}
 
 
-async def hold(shop: Database, home: Machine, after_s: float = 200) -> None:
+async def hold(shop: Database, home: Machine, after_s: float = 200, advice: str = "undo the change") -> None:
     problem = (await shop.problems(after_s))["HoldsData"]
     assert problem.attention is Attention.NEEDS_YOU
     assert problem.error.startswith(f"machine {home.id} holds volume {VOLUME}.")
     assert GIVE_UP in problem.error
+    assert [words for words in ("undo the change", "repair the machine") if words in problem.advice] == [advice]
     assert shop.copies() == [home.id]
 
 
@@ -64,13 +65,25 @@ async def test_a_rollout_replaces_the_other_machines_and_holds(shop):
     [plan] = await shop.core.plan([SourceFile("sim", texts([new]))], ApplyOptions())
     assert [(one.effect, one.count) for one in plan.effects] == [("replace", 1), ("keep", 1)]
     assert any(home.id in note and GIVE_UP in note for note in plan.notes)
-    await shop.sim.apply(new)
+    [change] = await shop.core.apply([SourceFile("sim", texts([new]))], "ann")
+    assert change.notes == tuple(note for note in plan.notes if GIVE_UP in note)
     await hold(shop, home, 5)
     await hold(shop, home)
     assert (machines(shop) & before, len(machines(shop)), shop.tasks()) == ({home.id}, 2, tasks)
     await give_up(shop)
     await shop.sim.converged(200)
     assert not machines(shop) & before
+
+
+@with_database
+async def test_a_scale_and_a_rollback_name_only_the_machine_that_they_cannot_touch(shop):
+    await shop.sim.apply(workers(2, Note="new"))
+    await shop.sim.converged(400)
+    held = f"machine {(await deployed(shop)).id} holds volume {VOLUME}."
+    for count, is_held in ((1, False), (0, True), (2, False)):
+        change = await shop.core.scale(WORKERS, count, "ann")
+        assert any(held in note for note in change.notes) == is_held
+    assert any(held in note for note in (await shop.core.rollback(WORKERS, 1, "ann")).notes)
 
 
 @with_database
@@ -112,11 +125,11 @@ def test_a_failed_machine_with_data_gets_a_replacement_beside_it(failure):
             home.host.leave()
         if failure == "was removed from the Swarm":
             await shop.manager.remove_node(node.id, force=True)
-        await hold(shop, home, 700 if failure == "was removed from the Swarm" else 400)
+        await hold(shop, home, 700 if failure == "was removed from the Swarm" else 400, "repair the machine")
         three = machines(shop)
         assert len(three) == 3
         await shop.restart()
-        await hold(shop, home, 30)
+        await hold(shop, home, 30, "repair the machine")
         assert machines(shop) == three
 
     with_database(test)()
@@ -126,7 +139,7 @@ def test_a_failed_machine_with_data_gets_a_replacement_beside_it(failure):
 async def test_the_replacement_goes_when_the_machine_recovers(shop):
     home = await deployed(shop)
     shop.sim.world.sicken(home)
-    await hold(shop, home, 500)
+    await hold(shop, home, 500, "repair the machine")
     shop.sim.world.sicken(home, sick=False)
     assert await shop.problems(200) == {}
     assert (len(machines(shop)), shop.runs_on()) == (2, [home.id])
@@ -228,6 +241,7 @@ def test_a_host_with_data_stays_in_the_swarm_when_it_is_no_longer_listed():
         assert [(one.effect, one.members) for one in plan.effects] == [("leave", (C,)), ("keep", ())]
         assert change.effects == plan.effects
         assert f"host {B} holds volume data" in plan.notes[0]
+        assert plan.notes[0] in change.notes
         await site.sim.clock.sleep(200)
         assert [one.reason for one in await core.problems()] == ["HoldsData"]
         assert site.roles() == {A: "manager", B: "worker", D: "worker"}

@@ -187,8 +187,7 @@ class Commands:
             for spec in makers_first(specs)
             if spec.key not in changes
         }
-        noted = (replace(changes[spec.key], notes=warnings.get(spec.key, ())) for spec in specs)
-        return tuple(with_notes(change, of_data) for change in noted)
+        return tuple(with_notes(with_notes(changes[spec.key], warnings), of_data) for spec in specs)
 
     async def _apply_one(self, spec: Spec, request: Sequence[Spec], who: str, options: ApplyOptions) -> ChangeView:
         if options.if_generation is None:
@@ -268,7 +267,8 @@ class Commands:
             )
             self._announce(spec.key, change, after, changed=logged)
             descriptions = tuple(map(explain_field, other))
-            return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects)
+            held = await self._predictor.held_data(earlier, spec, request)
+            return ChangeView(str(spec.key), change, after.generation, descriptions, other, effects, notes=held)
         raise _changed_too_often(spec.key)
 
     async def delete(

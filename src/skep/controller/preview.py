@@ -11,13 +11,13 @@ from skep.controller.reconciler import LastReconcile, Reconciler
 from skep.controller.repository import SpecCatalog, is_unchanged, next_document
 from skep.controller.revisions import as_begun, as_settled, fields, revision_at
 from skep.model.images import normal
-from skep.model.plan import Action, ActionKind, Plan, Reason
+from skep.model.plan import Action, ActionKind, Note, NoteKind, Plan, Reason
 from skep.model.spec import GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import EVERYTHING, Desired, Ledger, Observed
 from skep.model.views import PLAIN, ActionView, ApplyOptions, EffectView, PlanView, PositionView
 from skep.planner import container_spec, service_spec
-from skep.planner.data_holds import whereabouts
-from skep.planner.hosts import host_effects
+from skep.planner.data_holds import explain_hold, whereabouts
+from skep.planner.hosts import held_hosts, host_effects
 from skep.planner.messages import (
     EVERYWHERE,
     RECREATED,
@@ -28,7 +28,7 @@ from skep.planner.messages import (
     pace,
     pace_on_engines,
 )
-from skep.planner.planner import member_effects, replica_effects
+from skep.planner.planner import held_machines, member_effects, replica_effects
 from skep.specs.canonical import to_json
 from skep.specs.parse import ParsedSpec
 from skep.store.documents import SpecDocument, spec_of
@@ -61,14 +61,14 @@ class EffectPredictor:
         `request` has the specs that are applied with it.
         """
         if isinstance(after, GroupSpec) and self._topology.lender(after):
-            return await self._hosts.effects(after, request, self._volumes(after.key))
+            return host_effects(*await self._hosts.state_after(after, request, self._volumes(after.key)))
         seen = self._seen(after.key)
         if (seen is None and before is not None) or (adopt and (seen is None or not seen.observed.members)):
             return ()
         if seen is not None and EVERYTHING in seen.observed.silent:
             return ()
         if isinstance(after, GroupSpec):
-            return await self._of_group(before, after, seen)
+            return member_effects(*await self._group_state(before, after, seen))
         if isinstance(after, StackSpec) or self.is_unaccounted(after.key):
             return ()
         effects = await self._of_workload(before, after, seen)
@@ -111,9 +111,21 @@ class EffectPredictor:
             return (f"pinned data leaves the Swarm, and stays on its disk: {whereabouts(holders, 'host')}",)
         return (f"pinned data is destroyed: {whereabouts(holders)}",)
 
-    async def _of_group(
+    async def held_data(self, before: SpecDocument | None, after: Spec, request: Sequence[Spec]) -> tuple[str, ...]:
+        """A note on the machines that the spec `after` would replace or remove, if they held no pinned data."""
+        volumes = self._volumes(after.key)
+        if not isinstance(after, GroupSpec) or not any(volumes.values()):
+            return ()
+        if self._topology.lender(after):
+            held, noun = held_hosts(*await self._hosts.state_after(after, request, volumes)), "host"
+        else:
+            held, noun = held_machines(*await self._group_state(before, after, self._seen(after.key))), "machine"
+        note = Note(NoteKind.HOLDS_DATA, detail=explain_hold(sorted(held, key=lambda one: one.id), noun))
+        return (explain_note(note, after.key.name),) if held else ()
+
+    async def _group_state(
         self, before: SpecDocument | None, spec: GroupSpec, seen: LastReconcile | None
-    ) -> tuple[EffectView, ...]:
+    ) -> tuple[Desired, Observed, Ledger]:
         desired = Desired(
             spec.key,
             0,
@@ -124,7 +136,7 @@ class EffectPredictor:
             paused=_pause(before),
         )
         observed = seen.observed if seen else Observed()
-        return member_effects(desired, observed, await self._ledger(spec.key, seen))
+        return desired, observed, await self._ledger(spec.key, seen)
 
     async def _ledger(self, key: Key, seen: LastReconcile | None) -> Ledger:
         return (await self._record(key)).ledger if seen else Ledger()

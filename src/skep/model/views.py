@@ -279,7 +279,7 @@ class ChangeView:
     """The result of an apply or delete for one object. `changed` summarises the differences, `fields` gives their
     values, and `effects` says how members are affected. `stack` is set for the deploy or rollback of a stack.
     `rotated` lists the configs and secrets of a freed stack that are deployed under another name than in its files.
-    `notes` say on which server a group lives, and warn about its hosts."""
+    `notes` say on which server a group lives, and warn about its hosts and pinned data."""
 
     key: str
     change: str

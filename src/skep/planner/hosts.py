@@ -292,6 +292,11 @@ def host_effects(desired: Desired, observed: Observed) -> tuple[EffectView, ...]
     )
 
 
+def held_hosts(desired: Desired, observed: Observed) -> list[Member]:
+    """The hosts that would leave the Swarm, if they held no pinned data."""
+    return [m for m in observed.members if m.fingerprint != LISTED and holds_data(desired, m)]
+
+
 def _effects_on(desired: Desired, member: Member) -> tuple[str, ...]:
     if member.fingerprint != LISTED and not holds_data(desired, member):
         change = _departure(desired, member)

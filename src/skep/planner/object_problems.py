@@ -77,6 +77,7 @@ class ObjectFacts:
     stable: all members have been healthy for long enough to end a crash loop.
     scaling: only its count has changed since it was last complete.
     vanished: its service was removed together with the rest of its stack.
+    has_sick_holder: a machine with pinned data is not healthy.
     release: its newest release, if that has begun and a rollback would undo it.
     """
 
@@ -92,6 +93,7 @@ class ObjectFacts:
     can_roll_back: bool = False
     scaling: bool = False
     vanished: bool = False
+    has_sick_holder: bool = False
     release: Release | None = None
     volume_trouble: VolumeTrouble | None = None
 
@@ -148,7 +150,7 @@ RULES = {
     "HoldsData": Rule(
         AT_ONCE,
         "a machine with pinned data is not replaced or removed",
-        "To keep the data, repair the machine or undo the change.",
+        "The machine is healthy. To keep its data, undo the change to the group.",
         "skep volume ls",
         "skep continues when the machine holds no pinned volume",
     ),
@@ -331,22 +333,27 @@ def _stack_reason(view: KeyView, stated: dict[str, Condition]) -> str:
 
 
 def _rule(facts: ObjectFacts, reason: str, stated: dict[str, Condition]) -> Rule:
-    """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
     if reason == "Held" and LIVES_ELSEWHERE in stated[reason].message:
         return ELSEWHERE
     if reason == "ImagePullFailed":
         advice = (advice for text, advice in _PULL_ADVICE.items() if text in stated[reason].message)
         return replace(RULES[reason], advice=next(advice, RULES[reason].advice))
-    if reason != "CrashLooping":
-        return _DEPLOY_AGAIN if reason == "DeployFailed" and "ObjectMissing" in stated else RULES[reason]
-    release, loop = facts.release, stated[reason]
+    if reason == "HoldsData" and facts.has_sick_holder:
+        return replace(RULES[reason], advice="To keep the data, repair the machine.")
+    if reason == "CrashLooping":
+        return _crash_rule(facts.release, stated[reason])
+    return _DEPLOY_AGAIN if reason == "DeployFailed" and "ObjectMissing" in stated else RULES[reason]
+
+
+def _crash_rule(release: Release | None, loop: Condition) -> Rule:
+    """A release is blamed for a crash loop that began during its rollout, or soon after it was applied."""
     known = next((rule for text, rule in _CRASH_CAUSES.items() if text in loop.message), None)
     if release and 0 <= loop.since_s - release.at_s < (WAITING_S if release.complete else NEVER):
         if known is None:
             return _CRASHING_RELEASE
         cause = f"{known.cause} since the release of generation {{release}}"
         return replace(_CRASHING_RELEASE, cause=cause, advice=f"{known.advice} To undo the release, roll back.")
-    return known or RULES[reason]
+    return known or RULES["CrashLooping"]
 
 
 def _side_problems(facts: ObjectFacts, stated: dict[str, Condition], main: str) -> Iterator[ProblemView]:

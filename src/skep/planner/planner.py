@@ -321,6 +321,13 @@ def member_effects(desired: Desired, observed: Observed, ledger: Ledger) -> tupl
     )
 
 
+def held_machines(desired: Desired, observed: Observed, ledger: Ledger) -> list[Member]:
+    """The machines that would be replaced or removed, if they held no pinned data."""
+    kept, surplus = (_cattle if desired.slots is None else _pets)(take(desired, observed, ledger))
+    outdated = [] if desired.paused or rollout.is_refused(desired) else [m for m in kept if not is_current(desired, m)]
+    return [m for m in (*outdated, *surplus) if holds_data(desired, m)]
+
+
 def _cattle(census: Census) -> tuple[Sequence[Member], Sequence[Member]]:
     """Split members without slots into those that are kept or replaced, and the surplus."""
     extra = max(0, len(census.staying) + len(census.creating) - census.desired.size)

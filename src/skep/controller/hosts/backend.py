@@ -13,7 +13,7 @@ from skep.controller.repository import SpecCatalog
 from skep.controller.revisions import apply_pause, as_settled
 from skep.model.errors import BugError, UnavailableError
 from skep.model.spec import GroupSpec, Key, Kind, Spec
-from skep.model.state import Desired, Limits, Record, Role
+from skep.model.state import Desired, Limits, Observed, Record, Role
 from skep.model.views import EffectView
 from skep.planner import hosts
 from skep.planner.draft import BURST_MAX
@@ -68,27 +68,27 @@ class HostGroups:
         )
         return next(found, None)
 
-    async def effects(
+    async def state_after(
         self, spec: GroupSpec, request: Sequence[Spec], volumes: Mapping[str, tuple[str, ...]]
-    ) -> tuple[EffectView, ...]:
-        """The effects of applying `spec` together with `request`, from the last logins and the last list of nodes.
+    ) -> tuple[Desired, Observed]:
+        """The state once `spec` is applied together with `request`, from the last logins and the last list of nodes.
 
         `volumes` are the pinned ones of each host.
         """
         groups = self.among(await self.stored([*request, spec]))
-        return await self._effects(groups[spec.key], groups.values(), volumes, frees=False)
+        return await self._state(groups[spec.key], groups.values(), volumes, frees=False)
 
     async def removal_effects(self, key: Key, *, leave: bool) -> tuple[EffectView, ...]:
         groups = self.among([replace(d, removed=True) if d.key == key else d for d in await self.stored()])
-        return await self._effects(groups[key], groups.values(), {}, frees=not leave)
+        return hosts.host_effects(*await self._state(groups[key], groups.values(), {}, frees=not leave))
 
-    async def _effects(
+    async def _state(
         self, group: HostGroup, groups: Iterable[HostGroup], volumes: Mapping[str, tuple[str, ...]], *, frees: bool
-    ) -> tuple[EffectView, ...]:
+    ) -> tuple[Desired, Observed]:
         sight = await self.parts.sight(group, listed_by(groups, group.cluster), self.parts.nodes.get(group.cluster))
         observed = hosts.observe(sight)
         members = tuple(replace(one, volumes=volumes.get(one.id, ())) for one in observed.members)
-        return hosts.host_effects(replace(desired_of(group, 0), frees=frees), replace(observed, members=members))
+        return replace(desired_of(group, 0), frees=frees), replace(observed, members=members)
 
     async def release(self, place: Place, *, dissolved: bool = False) -> None:
         """Forget a freed or deleted group. Its cluster stays while objects need skep's way to the managers."""

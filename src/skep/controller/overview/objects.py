@@ -115,6 +115,7 @@ def _facts(state: ObjectState, shortfalls: tuple[Shortfall, ...], has_cluster: b
     return ObjectFacts(
         view=state.view,
         notes=seen.plan.notes if seen else (),
+        has_sick_holder=seen is not None and any(one.volumes and not one.healthy for one in seen.observed.members),
         shortfalls=shortfalls,
         changed_s=document.history[0].when_s if document.history else 0.0,
         paused_s=document.paused.when_s if document.paused else 0.0,
