@@ -1,5 +1,7 @@
 """What a deploy refuses, and what its plan says, when services write data."""
 
+from dataclasses import replace
+
 import pytest
 
 from skep.model.engine import Volume
@@ -218,3 +220,32 @@ async def test_scaling_a_pinned_service_warns(shop):
     assert warning in "".join(plan.notes)
     assert warning in "".join((await shop.core.scale(key, 2, "ann")).notes)
     assert (await shop.core.scale(key, 3, "ann")).notes == ()
+
+
+@with_database
+async def test_the_plan_names_a_volume_that_a_service_leaves(shop):
+    await shop.deploy()
+    shop.file["volumes"]["data"] = {"name": "fresh"}
+    assert f"shop_db no longer mounts volume {VOLUME}, whose data stays on its node" in (await shop.deploy()).notes
+
+
+@with_database
+async def test_a_service_that_is_still_starting_is_adopted_where_it_starts(shop):
+    kernel = shop.sim.world.kernel
+    kernel.timings = replace(kernel.timings, task_start_s=100.0)
+    await shop.deploy_with_docker()
+    [task] = shop.swarm.services.named("shop_db").tasks
+    home = shop.swarm.nodes[task.node_id].host.name
+    assert (await shop.deploy(adopt=True)).notes == (f"volume {VOLUME} is on node {home}",)
+    assert shop.labelled() == shop.runs_on() == [home]
+
+
+@with_database
+async def test_a_drain_is_refused_while_the_pinned_service_is_restarting(shop):
+    await shop.deploy()
+    node, kernel = shop.node(), shop.sim.world.kernel
+    kernel.timings = replace(kernel.timings, task_start_s=100.0)
+    shop.sim.world.kill_task("shop_db")
+    await shop.sim.clock.sleep(15)
+    with pytest.raises(RefusedError, match=f"wait for volume {VOLUME}"):
+        await shop.core.drain(node.host.name, "", "ann")

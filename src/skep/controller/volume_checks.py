@@ -127,6 +127,9 @@ class VolumeChecks:
                 ]
                 added = [volume for volume in pinned_by(spec) if not before or volume not in kept_volumes(before)]
                 notes += [await self._place_note(cluster, spec, volume) for volume in added]
+                dropped = set(pinned_by(before) if before else ()).difference(*map(kept_volumes, one.workloads))
+                for volume in sorted(dropped.difference(mount.source for mount in spec.mounts)):
+                    notes.append(f"{spec.name} no longer mounts volume {volume}, whose data stays on its node")
             found[one.key] = tuple(filter(None, dict.fromkeys(notes)))
         return found
 

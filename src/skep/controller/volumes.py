@@ -159,7 +159,7 @@ class Volumes:
                 raise NotFoundError(f"node {node} has just left the Swarm")
             plan = _pin_plan(cluster, survey, seen, target)
             if plan.losses and not (request.force or request.dry_run):
-                raise RefusedError(f"{'; '.join(plan.losses)}. No copy is deleted. To go ahead, use --force")
+                raise RefusedError(f"{'; '.join(plan.losses)}. To go ahead, use --force")
             if plan.steps and not request.dry_run:
                 await self._pin_all(cluster, manager, survey, volumes, target)
                 await self._announce(request, plan, "Pinned", f"is pinned to node {plan.node}")

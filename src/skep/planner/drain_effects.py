@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from skep.model.engine import Node, Service, Task
+from skep.model.engine import LIVE, Node, Service, Task
 from skep.model.json import JsonObject, object_at, value_at
 from skep.model.service_drain import (
     is_moved,
@@ -42,7 +42,10 @@ def drain_effects(
     scheduler = Scheduler([n for n in nodes if n.id != node.id and is_open(n)], services, tasks, "other ")
     ordered = sorted(services, key=lambda s: s.name)
     effects = (_effect(node, s, running[s.id], scheduler, disturbs_others(s, own[s.id], node.id)) for s in ordered)
-    told = (_with_data(effect, node, s, is_shared) for effect, s in zip(effects, ordered, strict=True))
+    starting = {task.service_id for task in tasks if task.desired_state in LIVE and node.id in up and is_open(node)}
+    told = (
+        _with_data(effect, node, s, is_shared, s.id in starting) for effect, s in zip(effects, ordered, strict=True)
+    )
     return tuple(sorted((effect for effect in told if effect.replicas or effect.needs_force), key=_worst_first))
 
 
@@ -52,12 +55,13 @@ def _worst_first(effect: DrainEffectView) -> tuple[bool, bool]:
 
 
 def _with_data(
-    effect: DrainEffectView, node: Node, service: Service, is_shared: Callable[[str], bool]
+    effect: DrainEffectView, node: Node, service: Service, is_shared: Callable[[str], bool], is_starting: bool
 ) -> DrainEffectView:
-    """Put the consequence for the service's data before all others."""
-    if not effect.replicas:
+    """Put the consequence for the service's data before all others. A pinned one cannot start elsewhere either."""
+    pinned = tuple(volume for volume in pins_of(service.spec) if volume in volumes_on(node))
+    if not (effect.replicas or (pinned and is_starting)):
         return effect
-    if pinned := tuple(volume for volume in pins_of(service.spec) if volume in volumes_on(node)):
+    if pinned:
         detail = f"it would stop, and wait for volume {', '.join(pinned)} until the node is active again"
         return replace(effect, effect="stop", detail=detail, needs_force=True, volumes=pinned)
     own = (mount for mount in written_mounts(service) if _is_on_the_node(mount, is_shared))

@@ -98,6 +98,7 @@ def _last_node(data: SwarmData, service: Service) -> Node | None:
     if len({task.slot for task in tasks if task.runs}) > 1:
         return None
     started = [task for task in tasks if task.state in ("running", "complete") or task.container_id]
+    started = started or [task for task in tasks if task.node_id and task.desired_state in LIVE]
     return data.node(max(started, key=lambda task: (task.runs, task.created_s)).node_id) if started else None
 
 
