@@ -410,6 +410,13 @@ The same as flags: `--cluster prod=tcp://10.0.0.1:2376,tcp://10.0.0.2:2376 --clu
 Repeat the flags for more clusters. In the environment variables, separate clusters with spaces. Clusters from all
 sources are merged by name: a flag overrides the environment, which overrides the file. The same applies to TLS files.
 
+| Engine | Support |
+|---|---|
+| Docker Engine 20.10, 26.1 and 28.5 | Tested. 26.1 is tested with the containerd image store too. |
+| Other versions from 20.10 on | Supported. Engine 29 is handled as its source says; no test runs it. |
+| Docker Engine before 20.10 | Refused, except behind a [classic Swarm](workloads.md#on-a-classic-swarm). |
+| Podman | Refused. Its list of containers does not show their health. |
+
 | Endpoint | Connection |
 |---|---|
 | `unix:///run/docker.sock` | Local socket. |
