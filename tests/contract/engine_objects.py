@@ -75,7 +75,10 @@ async def a_network_matches_the_request_that_created_it(bed: Bed) -> None:
 
 
 async def objects_cannot_be_removed_while_a_service_uses_them(bed: Bed) -> None:
-    its, driver = name(), SwarmObjects(bed.manager)
+    async def no_engine(node: object) -> None:
+        """Only volumes need a node's own engine."""
+
+    its, driver = name(), SwarmObjects(bed.manager, no_engine)
     spec = service_spec(bed, its, replicas=0)
     spec["TaskTemplate"]["Networks"] = [
         {"Target": await bed.manager.create_network({"Name": its, "Driver": "overlay"})}
