@@ -44,7 +44,7 @@ from skep.model.images import ALIAS_PREFIX, is_id, is_of_tag, same_image
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.plan import NoteKind, Reason
 from skep.model.service_drain import UNDONE_LABEL, halts_on_failure, leaving, nodes_left, returned
-from skep.model.service_update import LOGIN_LABEL, Login, wants_renewal
+from skep.model.service_update import LOGIN_LABEL, Login, replaces_tasks, wants_renewal
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.spec_time import spec_ms_of
 from skep.model.stack import LeftField
@@ -943,8 +943,7 @@ class ServiceActuator:
         is_forced = is_retry or (is_same and service_undo.is_mixed(found, tasks))
         merged = _merged_with_live(own.spec, spec, is_forced, self._served(found, tasks))
         await advance(Phase.BEGUN)
-        replaces = is_forced or service_spec.replaces_tasks(changed)
-        merged = await self._pinned(found, merged, replaces=replaces)
+        merged = await self._pinned(found, merged, replaces=replaces_tasks(found.spec, merged))
         await self._send(found, tasks, leaving(merged, drained, halt=halts_on_failure(found.spec)), advance, reason)
 
     async def _pinned(self, found: Service, spec: JsonObject, *, replaces: bool) -> JsonObject:

@@ -664,12 +664,6 @@ def image_of(live: JsonObject) -> str:
     return str(value_at(live, "TaskTemplate", "ContainerSpec", "Image") or "")
 
 
-def replaces_tasks(changed: Iterable[str]) -> bool:
-    """Whether Swarm replaces every task for changes at these paths."""
-    replacing = (path for path in changed if path.startswith(("TaskTemplate", "EndpointSpec")) or path == "Mode")
-    return any(not path.startswith("TaskTemplate.Placement") for path in replacing)
-
-
 def modes_differ(one: JsonObject, other: JsonObject) -> bool:
     """Whether one service spec is global and the other replicated."""
     return ("Global" in object_at(one, "Mode")) != ("Global" in object_at(other, "Mode"))
