@@ -11,6 +11,7 @@ import io
 import json
 import shutil
 import socket
+import ssl
 import sys
 import tarfile
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -90,7 +91,8 @@ class Registry(BaseHTTPRequestHandler):
 
     def handle(self) -> None:
         """Refuse TLS as Go's servers do. Only then does the containerd image store try plain HTTP."""
-        if self.connection.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE:
+        is_plain = not isinstance(self.connection, ssl.SSLSocket)
+        if is_plain and self.connection.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE:
             self.connection.recv(2**16)
             self.wfile.write(b"HTTP/1.0 400 Bad Request\r\n\r\n")
         else:
