@@ -91,6 +91,11 @@ def test_store_in_a_real_swarm(test: Callable[..., Awaitable[None]], on_real_bed
     async def check(bed: Bed) -> None:
         controller, engines = name(), [bed.engines.engine(bed.nowhere), bed.worker, bed.manager]
         async with AsyncExitStack() as stack:
+            # A store is created only if all its endpoints say that there is none.
+            first = ReplicatedStore(SwarmDriver([bed.manager], controller, KEY))
+            stack.push_async_callback(first.close)
+            await first.put("first", b"")
+            await first.delete("first")
 
             async def open_store() -> SharedStore:
                 store = ReplicatedStore(SwarmDriver(engines, controller, KEY))
