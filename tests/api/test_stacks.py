@@ -73,7 +73,8 @@ def test_the_servers_disk_is_not_read(api: Running, tmp_path: Path, text: str) -
 
 
 def test_a_request_may_have_many_variables_and_ask_for_composes_reading(api: Running) -> None:
-    text, file = "services: {web: {image: 'web:$V499', env_file: a}}", {"name": "a", "text": "A=1 # one"}
+    text = "services: {web: {image: 'web:$V499', env_file: a, restart: always}}"
+    file = {"name": "a", "text": "A=1 # one"}
     environment = {f"V{number}": "1" for number in range(500)}
     for compose, warnings in ((False, [("a", 1)]), (True, [])):
         status, result = _plan(api, text, file, environment=environment, compose=compose)
