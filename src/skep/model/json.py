@@ -38,3 +38,9 @@ def map_strings(value: Json, change: Callable[[str], str]) -> Json:
     if isinstance(value, Mapping):
         return {key: map_strings(part, change) for key, part in value.items()}
     return [map_strings(part, change) for part in value] if isinstance(value, Sequence) else value
+
+
+def number_at(value: Json, *path: str) -> int:
+    """The integer at a path, or 0."""
+    found = value_at(value, *path)
+    return found if isinstance(found, int) else 0

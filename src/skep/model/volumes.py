@@ -94,7 +94,12 @@ class VolumeSite:
 def is_local(mount: Mount) -> bool:
     """Whether it is a named volume on the disk of the task's node."""
     is_named = mount.type == "volume" and bool(_NAME.fullmatch(mount.source))
-    return is_named and mount.driver in ("", "local") and not mount.options
+    return is_named and is_on_disk(mount)
+
+
+def is_on_disk(mount: Mount) -> bool:
+    """Whether a volume's driver keeps it on the node's own disk."""
+    return mount.driver in ("", "local") and not mount.options
 
 
 def kept_volumes(spec: WorkloadSpec, *, written: bool = False) -> tuple[str, ...]:

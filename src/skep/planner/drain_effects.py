@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from skep.model.engine import LIVE, Node, Service, Task
-from skep.model.json import JsonObject, object_at, value_at
+from skep.model.json import JsonObject, number_at, object_at, value_at
 from skep.model.service_drain import (
     is_moved,
     is_settled,
@@ -18,7 +18,7 @@ from skep.model.service_update import disturbs_others
 from skep.model.views import DrainEffectView
 from skep.model.volumes import pins_of, volumes_on
 from skep.planner.constraints import is_open
-from skep.planner.scheduler import Scheduler, number_at
+from skep.planner.scheduler import Scheduler
 
 
 def drain_effects(

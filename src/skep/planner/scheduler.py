@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 
 from skep.model.engine import LIVE, NO_COMPUTE, Compute, Node, Service, Task, platform, runs_on
-from skep.model.json import Json, list_at, object_at, value_at
+from skep.model.json import list_at, number_at, object_at
 from skep.model.service_drain import nodes_left, returned
 from skep.planner.constraints import holds, is_open
 
@@ -90,9 +90,3 @@ def _host_ports(service: Service) -> frozenset[str]:
     ports = map(object_at, list_at(service.spec, "EndpointSpec", "Ports"))
     fixed = (port for port in ports if port.get("PublishMode") == "host" and port.get("PublishedPort"))
     return frozenset(f"{port['PublishedPort']}/{port.get('Protocol', 'tcp')}" for port in fixed)
-
-
-def number_at(value: Json, *path: str) -> int:
-    """The integer at a path, or 0."""
-    found = value_at(value, *path)
-    return found if isinstance(found, int) else 0

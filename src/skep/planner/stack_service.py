@@ -13,7 +13,7 @@ from skep.model.dataclass import dataclass
 from skep.model.engine import Node, PinnedImage, Service
 from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased
-from skep.model.json import Json, JsonObject, list_at, object_at, value_at
+from skep.model.json import Json, JsonObject, list_at, number_at, object_at, value_at
 from skep.model.service_drain import nodes_left, returned
 from skep.model.service_update import LOGIN_LABELS
 from skep.model.spec import WorkloadSpec
@@ -63,12 +63,9 @@ def with_mode_of(spec: WorkloadSpec, live: JsonObject) -> WorkloadSpec:
 def progress_deadline_s(spec: WorkloadSpec) -> float:
     """The workload's deadline, extended by the waits that the stack file asks for."""
     waits = (("UpdateConfig", "Delay"), ("UpdateConfig", "Monitor"), (*_CONTAINER, "Healthcheck", "StartPeriod"))
-    return spec.updating.progress_deadline_s + sum(_number(origin_of(spec).body, *path) for path in waits) / NANOSECONDS
-
-
-def _number(document: JsonObject, *path: str) -> int:
-    value = value_at(document, *path)
-    return value if isinstance(value, int) else 0
+    return (
+        spec.updating.progress_deadline_s + sum(number_at(origin_of(spec).body, *path) for path in waits) / NANOSECONDS
+    )
 
 
 # --- The desired spec
@@ -289,7 +286,7 @@ def _text(value: Json) -> str:
 def update_spec(live: JsonObject, desired: JsonObject, changed: Sequence[Difference], *, force: bool) -> JsonObject:
     """The spec that updates `live` and replaces no task needlessly. `force` replaces all of them."""
     if force or any(one.replaces_tasks for one in changed):
-        return _with_value(desired, _FORCE_UPDATE, _number(live, *_FORCE_UPDATE) + force)
+        return _with_value(desired, _FORCE_UPDATE, number_at(live, *_FORCE_UPDATE) + force)
     kept = {**desired, "TaskTemplate": live["TaskTemplate"], "EndpointSpec": live.get("EndpointSpec")}
     is_moved = any(one.is_placement for one in changed)
     return _with_value(kept, _PLACEMENT, object_at(desired, *_PLACEMENT)) if is_moved else kept

@@ -10,7 +10,7 @@ from skep.model.json import list_at, object_at, value_at
 from skep.model.service_drain import written_mounts
 from skep.model.spec import Mount, WorkloadSpec
 from skep.model.stack import NAMESPACE_LABEL
-from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, kept_volumes
+from skep.model.volumes import VolumeSite, VolumeState, constraint_of, is_local, is_on_disk, kept_volumes
 from skep.planner.constraints import constraint_parts
 from skep.planner.object_problems import listing
 from skep.planner.service_spec import image_of
@@ -152,14 +152,10 @@ def unpinned_data(spec: WorkloadSpec, pinned: Collection[str]) -> Iterator[str]:
         yield f"{name} starts each release before it stops the old one, so both write to {_named(local)} for a while"
     if anonymous := [one.target for one in mounts if not one.source]:
         yield f"{name} loses {listing(anonymous)} with each new container. To keep the data, name the volume"
-    templated = [one.source for one in mounts if one.type == "volume" and "{{" in one.source and _is_on_disk(one)]
+    templated = [one.source for one in mounts if one.type == "volume" and "{{" in one.source and is_on_disk(one)]
     paths = [one.source for one in mounts if one.type == "bind"]
     if (loose := [*templated, *paths]) and not (spec.mode == "global" or pinned or _has_one_node(spec)):
         yield f"skep cannot pin {_named(loose)}: if Swarm moves {name} to another node, that data stays behind"
-
-
-def _is_on_disk(mount: Mount) -> bool:
-    return mount.driver in ("", "local") and not mount.options
 
 
 def _has_one_node(spec: WorkloadSpec) -> bool:

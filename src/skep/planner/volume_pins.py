@@ -6,7 +6,7 @@ from dataclasses import field
 from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Node, Service, Task
 from skep.model.errors import NotReadyError
-from skep.model.json import JsonObject, object_at
+from skep.model.json import JsonObject, number_at, object_at
 from skep.model.spec import WorkloadSpec
 from skep.model.state import ConditionType, VolumeTrouble
 from skep.model.volumes import (
@@ -22,7 +22,7 @@ from skep.model.volumes import (
 )
 from skep.planner.constraints import holds
 from skep.planner.object_problems import listing
-from skep.planner.scheduler import Scheduler, number_at
+from skep.planner.scheduler import Scheduler
 from skep.planner.volume_sites import SwarmData, name_of
 
 # --- Constraints
