@@ -1,6 +1,7 @@
 """The contract of an Engine for the networks, configs and secrets of a Swarm."""
 
 from contextlib import suppress
+from functools import partial
 from typing import get_args
 
 import pytest
@@ -9,6 +10,7 @@ from skep.controller.stacks.object_drivers import SwarmObjects
 from skep.model.errors import ConflictError, NotFoundError, RejectedError, UnavailableError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject, DataKind, ObjectKind
+from skep.model.views import ObjectPlanView
 from skep.planner.stack_objects import Inventory, network_change
 from tests.conditions import until
 from tests.contract.engine_bed import WITHIN_S, Bed, Check, name
@@ -19,6 +21,11 @@ BINARY = b"\x00\xff\n"
 
 async def listed(bed: Bed, kind: ObjectKind, wanted: str) -> list[ClusterObject]:
     return [one for one in await bed.manager.cluster_objects(kind) if one.name == wanted]
+
+
+async def change_to(bed: Bed, body: JsonObject) -> ObjectPlanView:
+    [network] = await listed(bed, "network", str(body["Name"]))
+    return network_change(body, Inventory("", {network.ref: network}))
 
 
 async def content_is_compared_without_a_change(bed: Bed) -> None:
@@ -70,8 +77,25 @@ async def a_network_matches_the_request_that_created_it(bed: Bed) -> None:
             await bed.manager.create_network(body)
         [network] = await listed(bed, "network", its)
         assert network.spec["Scope"] == "swarm"
-        assert network_change(body, Inventory("", {network.ref: network})).fields == ()
+        assert (await change_to(bed, body)).fields == ()
+        await until(partial(change_to, bed, body), ObjectPlanView("network", its, "unchanged", its), within_s=WITHIN_S)
+        assert (await change_to(bed, {**body, "Options": {"other": ""}})).change == "differs"
         await bed.manager.remove_network(network.id)
+
+
+async def a_network_that_is_not_allocated_does_not_differ(bed: Bed) -> None:
+    """The second network's subnet is taken, so it stays as each network is right after its creation."""
+    settings: JsonObject = {"Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.78.0.0/24"}]}}
+    first: JsonObject = {"Name": (its := name()), **settings}
+    second: JsonObject = {"Name": name(), "Options": {"encrypted": ""}, **settings}
+    ids = [await bed.manager.create_network(first)]
+    await until(partial(change_to, bed, first), ObjectPlanView("network", its, "unchanged", its), within_s=WITHIN_S)
+    ids.append(await bed.manager.create_network(second))
+    change = await change_to(bed, second)
+    assert (change.change, "has not set it up" in change.note) == ("unchanged", True)
+    assert [one.field for one in (await change_to(bed, {**second, "Internal": True})).fields] == ["Internal"]
+    for id in reversed(ids):
+        await bed.manager.remove_network(id)
 
 
 async def objects_cannot_be_removed_while_a_service_uses_them(bed: Bed) -> None:
@@ -113,5 +137,6 @@ CHECKS: list[Check] = [
     new_labels_keep_the_content,
     taken_names_long_names_and_empty_content_are_refused,
     a_network_matches_the_request_that_created_it,
+    a_network_that_is_not_allocated_does_not_differ,
     objects_cannot_be_removed_while_a_service_uses_them,
 ]

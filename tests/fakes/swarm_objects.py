@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from skep.model.errors import ConflictError, NotFoundError, RejectedError
-from skep.model.json import JsonObject, object_at
+from skep.model.json import JsonObject, list_at, object_at
 from skep.model.stack_objects import ClusterObject, ObjectKind, ObjectRef
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ class SimObjects:
         if not re.fullmatch(r"[a-zA-Z0-9]([\w.-]{0,62}[a-zA-Z0-9])?", name):
             raise RejectedError("rpc error: code = InvalidArgument desc = invalid name")
         if kind == "network":
-            spec["Scope"] = "swarm"
+            spec = self._allocated(spec) | {"Scope": "swarm"}
             for node in self._swarm.raft():
                 node.host.emit("network", "create", id, name=name)
         elif not content and not body.get("Driver"):
@@ -57,6 +57,13 @@ class SimObjects:
         labels = {label: str(value) for label, value in object_at(body, "Labels").items()}
         self.all[kind, name], self.contents[id] = ClusterObject(kind, name, id, labels, spec, 10), content or b""
         return id
+
+    def _allocated(self, body: JsonObject) -> JsonObject:
+        """A network whose subnet is taken stays as each real one is listed for a moment after its creation."""
+        ipam, taken = object_at(body, "IPAM"), [list_at(one.spec, "IPAM", "Config") for one in self.listed("network")]
+        if any(pool in pools for pool in list_at(ipam, "Config") for pools in taken):
+            return {**body, "Driver": "", "Options": None, "IPAM": {"Driver": "", "Config": None}}
+        return {**body, "IPAM": {**ipam, "Driver": ipam.get("Driver") or "default"}}
 
     def set_labels(self, data: ClusterObject, labels: Mapping[str, str]) -> None:
         if data.id not in self.contents:

@@ -241,20 +241,30 @@ def network_change(body: JsonObject, inventory: Inventory) -> ObjectPlanView:
     found = inventory.objects.get(("network", name))
     if found is None:
         return ObjectPlanView("network", name, "created", name)
-    wanted = _network_settings(body)
+    unlisted = _unlisted_settings(found)
+    wanted = {path: value for path, value in _network_settings(body).items() if not path.startswith(unlisted)}
     live = {
         path: value
         for path, value in _network_settings({**found.spec, "Labels": found.labels}).items()
         if path in wanted or not path.startswith(_SET_BY_ENGINE)
     }
     if not (fields := tuple(_differences(live, wanted))):
-        return ObjectPlanView("network", name, "unchanged", name)
+        return ObjectPlanView("network", name, "unchanged", name, note=_UNALLOCATED if "Driver" in unlisted else "")
     note = "Docker cannot change a network. To apply this, give the network another name"
     return ObjectPlanView("network", name, "differs", name, fields, note)
 
 
 _SET_BY_ENGINE = ("Driver", "IPAM.", "EnableIPv6", "Options.com.docker.network.")
 """Settings that an engine fills in if a request omits them."""
+
+_UNALLOCATED = "Swarm has not set it up yet. If its subnet is taken, give the network another subnet and name"
+
+
+def _unlisted_settings(network: ClusterObject) -> tuple[str, ...]:
+    """A Swarm lists what its allocator has assigned: nothing at first, and only the name of a node-local driver."""
+    if network.spec.get("Scope") != "swarm" or value_at(network.spec, "IPAM", "Driver"):
+        return ()
+    return ("IPAM.", "Options.") if network.spec.get("Driver") else ("Driver", "IPAM.", "Options.")
 
 
 def _network_settings(body: JsonObject) -> dict[str, str]:
