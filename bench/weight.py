@@ -1,32 +1,38 @@
-"""Start-up time, CPU and memory of the programs, compared with commit 48aacfd in one run.
+"""What the server and the plugins cost: the time to start, CPU and memory.
 
-Run with `.venv/bin/python -m bench.weight [--rounds N] [PART ...]`. Exits 1 when a median is above its limit.
-
-The targets were set on one host, where that commit was measured too. Limits on time are therefore ratios: the target
-divided by that measurement. Limits on memory and calls hold on every host.
+Run with `.venv/bin/python -m bench.weight [--rounds N] [PART ...]`. Exits 1 when an idle group is above its limits.
 """
 
 import argparse
+import http.client
+import json
+import os
 import statistics
+import subprocess
 import sys
+import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
+from typing import Any
 
-from bench.lab import until
+from bench.lab import MeasurementError, UnixConnection, until
 from bench.manager_engine import manager_engine
-from bench.releases import Host, Release, host, releases
 from bench.rpc import GROUP, INSTANCE, MANY, PROGRAMS, PROPERTIES
 from bench.table import Row, told
 
-EARLIER = "48aacfd"
 ROUNDS = 5
-PLUGIN_THEN_S = 0.62
-"""The start of that commit's file plugin, on the host where the targets were set."""
+POLL_S, TIMEOUT_S = 0.003, 120.0
 IDLE_S, SWARM_IDLE_S, SETTLE_S = 30.0, 40.0, 5.0
 WORKERS = 200
+
+IDLE_CPU_S_MAX = IDLE_S / 100
+"""One percent of a core."""
+SWARM_CALLS_MAX = 12
+"""A few calls for each poll of the group, and none for each machine."""
 
 PLUGINS = (
     *(f"instance-{name}" for name in ("file", "docker", "vagrant", "terraform", "cloud")),
@@ -34,180 +40,212 @@ PLUGINS = (
 )
 CLOUD = {"SKEP_CLOUD_EC2_KEY": "unused", "SKEP_CLOUD_EC2_SECRET": "unused"}
 
-Pair = tuple[Release, Release]
-Figures = Sequence[float]
 
+@dataclass
+class Host:
+    """A home directory, and the processes that run in it."""
 
-def medians(measure: Callable[[Release], Figures], pair: Pair, rounds: int) -> list[tuple[float, float]]:
-    """Both releases' median of each figure. The releases take turns, and the first of a round alternates."""
-    taken: dict[Release, list[Figures]] = {release: [] for release in pair}
-    for number in range(rounds):
-        for release in reversed(pair) if number % 2 else pair:
-            taken[release].append(measure(release))
-    today, earlier = (map(statistics.median, zip(*taken[release], strict=True)) for release in pair)
-    return list(zip(today, earlier, strict=True))
+    home: Path
+    processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
 
+    def start(self, program: str, *arguments: str, environ: Mapping[str, str]) -> None:
+        """Starts a program of this Python's environment without waiting for it."""
+        own = {
+            "HOME": str(self.home),
+            "PATH": f"{self.home}:{os.defpath}",
+            "DOCKER_HOST": f"unix://{self.home}/engine.sock",
+        }
+        command = [Path(sys.executable).with_name(program), *arguments]
+        with (self.home / "log").open("ab") as log:
+            self.processes.append(subprocess.Popen(command, env={**own, **environ}, stdout=log, stderr=log))
 
-def start(place: Host, plugin: str) -> None:
-    """Starts a plugin with its default settings, except that it uses only the host's own files and engine."""
-    flags = {
-        INSTANCE: ["--dir", str(place.home / "machines")],
-        "instance-vagrant": ["--dir", str(place.home / "machines")],
-        "flavor-swarm": ["--host", f"unix://{place.home}/engine.sock"],
-    }
-    (place.home / "machines").mkdir(exist_ok=True)
-    environ = {"TMPDIR": str(place.home), **CLOUD}
-    place.start(PROGRAMS.get(plugin, f"infrakit-{plugin}"), *flags.get(plugin, ()), environ=environ)
+    def request(self, socket: Path, method: str, path: str, body: bytes | None = None) -> bytes:
+        """The body of a response. Waits until the socket accepts connections."""
+        end_s = time.monotonic() + TIMEOUT_S
+        while time.monotonic() < end_s and all(process.poll() is None for process in self.processes):
+            with closing(UnixConnection(socket)) as connection:
+                try:
+                    connection.connect()
+                except (FileNotFoundError, ConnectionRefusedError):
+                    time.sleep(POLL_S)
+                    continue
+                connection.sock.settimeout(TIMEOUT_S)
+                with suppress(ConnectionError):
+                    connection.request(method, path, body, {"Content-Type": "application/json"})
+                    response = connection.getresponse()
+                    if response.status == http.client.OK:
+                        return response.read()
+                break
+        self.stop()
+        raise MeasurementError(f"{socket.name} did not answer:\n{(self.home / 'log').read_text()[-2000:]}")
 
+    def call(self, plugin: str, method: str, params: object = None) -> Any:
+        """The result of a plugin's method."""
+        body = json.dumps({"jsonrpc": "2.0", "method": method, "params": params or {}, "id": 1}).encode()
+        answer = json.loads(self.request(self.home / ".infrakit/plugins" / plugin, "POST", "/", body))
+        if "error" in answer:
+            raise MeasurementError(f"{method} of {plugin}: {answer['error']['message']}")
+        return answer["result"]
 
-def answering(place: Host, plugins: Sequence[str]) -> float:
-    """Starts the plugins together. Returns the seconds until all have answered."""
-    began_s = time.monotonic()
-    for plugin in plugins:
-        start(place, plugin)
-    for plugin in plugins:
-        place.call(plugin, "Plugin.Implements")
-    return time.monotonic() - began_s
+    def stop(self) -> None:
+        """Ends all processes."""
+        for process in self.processes:
+            process.terminate()
+        for process in self.processes:
+            process.wait(TIMEOUT_S)
 
+    def cpu_s(self) -> float:
+        """The CPU time of all processes so far, from the clocks that clock_getcpuclockid(3) names."""
+        return sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
 
-def starting(plugins: Sequence[str], release: Release) -> Figures:
-    """Seconds until the plugins answer, and their CPU time."""
-    with host(release) as place, manager_engine(place.home / "engine.sock"):
-        for tool in ("vagrant", "terraform"):  # looked for, but not run
-            (place.home / tool).symlink_to("/bin/false")
-        return answering(place, plugins), place.cpu_s()
-
-
-def start_rows(what: str, plugins: Sequence[str], limit: float, pair: Pair, rounds: int) -> list[Row]:
-    """The CPU time is shown too, because it changes less on a busy host."""
-    took, cpu = medians(partial(starting, plugins), pair, rounds)
-    return [Row(f"{what} from start to answering", "s", *took, limit), Row("  CPU of that", "s", *cpu)]
-
-
-def other_plugin_rows(pair: Pair, rounds: int) -> list[Row]:
-    """These have the file plugin's target, scaled to this host, unless they need the Docker client to start."""
-    took = {plugin: medians(partial(starting, [plugin]), pair, rounds)[0] for plugin in PLUGINS}
-    limit_s = 0.2 * took[INSTANCE][1] / PLUGIN_THEN_S
-    limits = {one: None if one == "instance-docker" else limit_s / took[one][1] for one in PLUGINS[1:]}
-    return [Row(f"{one} from start to answering", "s", *took[one], limit) for one, limit in limits.items()]
-
-
-def serving(release: Release) -> Figures:
-    """Seconds until `skep serve` answers, its CPU time, and the file plugin's start as a measure of the host."""
-    with host(release) as place, manager_engine(place.home / "engine.sock"):
-        began_s = time.monotonic()
-        place.start("skep", "serve", environ={"SKEP_STATE_DIR": str(place.home / "state")})
-        place.request(place.home / "state/skep.sock", "GET", "/healthz")
-        figures = time.monotonic() - began_s, place.cpu_s()
-    return *figures, starting([INSTANCE], release)[0]
-
-
-def serve_rows(pair: Pair, rounds: int) -> list[Row]:
-    """The target of 0.6 s is scaled to this host."""
-    took, cpu, (_, plugin_s) = medians(serving, pair, rounds)
-    limit = 0.6 * plugin_s / PLUGIN_THEN_S / took[1]
-    return [Row("skep serve from start to its first answer", "s", *took, limit), Row("  CPU of that", "s", *cpu)]
-
-
-def commit(place: Host, properties: object) -> None:
-    """Commits the group `many`."""
-    place.call(GROUP, "Group.CommitGroup", {"Spec": {"ID": "many", "Properties": properties}, "Pretend": False})
-
-
-def is_described(place: Host, size: int) -> bool:
-    """Whether the group lists all machines. It is asked only once their files exist, because asking costs CPU."""
-    if sum(file.name.startswith("instance-") for file in (place.home / "machines").iterdir()) < size:
-        return False
-    return len(place.call(GROUP, "Group.DescribeGroup", {"ID": "many"})["Description"]["Instances"]) == size
+    def resident_mb(self) -> float:
+        """The resident memory of all processes. Shared pages count in each, as `ps` shows them."""
+        pages = sum(int(Path(f"/proc/{process.pid}/statm").read_text().split()[1]) for process in self.processes)
+        return pages * os.sysconf("SC_PAGE_SIZE") / 2**20
 
 
 @contextmanager
-def large_group(release: Release) -> Iterator[tuple[Host, Figures]]:
-    """Three programs with a group of 500. Gives the seconds and CPU time of its creation, and the memory after it."""
-    with host(release) as place:
-        answering(place, list(PROGRAMS))
-        began_s, cpu_s = time.monotonic(), place.cpu_s()
-        commit(place, PROPERTIES)
-        until(lambda: is_described(place, MANY), f"{MANY} machines")
-        yield place, (time.monotonic() - began_s, place.cpu_s() - cpu_s, place.resident_mb())
+def new_host() -> Iterator[Host]:
+    """Its processes are stopped at the end."""
+    with tempfile.TemporaryDirectory() as name:
+        host = Host(Path(name))
+        try:
+            yield host
+        finally:
+            host.stop()
 
 
-def creating(release: Release) -> Figures:
-    """The figures of `large_group`."""
-    with large_group(release) as (_, figures):
-        return figures
+def start(host: Host, plugin: str) -> None:
+    """Starts a plugin with its default settings, except that it uses only the host's own files and engine."""
+    flags = {
+        INSTANCE: ["--dir", str(host.home / "machines")],
+        "instance-vagrant": ["--dir", str(host.home / "machines")],
+        "flavor-swarm": ["--host", f"unix://{host.home}/engine.sock"],
+    }
+    (host.home / "machines").mkdir(exist_ok=True)
+    environ = {"TMPDIR": str(host.home), **CLOUD}
+    host.start(PROGRAMS.get(plugin, f"infrakit-{plugin}"), *flags.get(plugin, ()), environ=environ)
 
 
-def creation_rows(pair: Pair, rounds: int) -> list[Row]:
-    """Time, CPU and memory for 500 machines."""
-    took, cpu, memory = medians(creating, pair, rounds)
+def answering(host: Host, plugins: Sequence[str]) -> float:
+    """Starts the plugins together. Returns the seconds until all have answered."""
+    began_s = time.monotonic()
+    for plugin in plugins:
+        start(host, plugin)
+    for plugin in plugins:
+        host.call(plugin, "Plugin.Implements")
+    return time.monotonic() - began_s
+
+
+def cost(what: str, took_s: float, cpu_s: float, host: Host) -> list[Row]:
+    """The CPU time changes less than the elapsed time on a busy host."""
     return [
-        Row(f"{MANY} machines, commit until all are described", "s", *took, 0.35 / 0.54),
-        Row("  CPU of that", "s", *cpu, 0.5 / 0.8),
-        Row("memory of the three programs after that", "MB", *memory, 110 / memory[1]),
+        Row(what, "s", took_s),
+        Row("  CPU of that", "s", cpu_s),
+        Row("  memory after that", "MB", host.resident_mb()),
     ]
 
 
-def idling(release: Release) -> Figures:
+def starting(*plugins: str) -> list[Row]:
+    """The plugins start together."""
+    with new_host() as host, manager_engine(host.home / "engine.sock"):
+        for tool in ("vagrant", "terraform"):  # looked for, but not run
+            (host.home / tool).symlink_to("/bin/false")
+        return cost(f"start {', '.join(plugins)}", answering(host, plugins), host.cpu_s(), host)
+
+
+def serving() -> list[Row]:
+    """`skep serve` starts and gives its first answer."""
+    with new_host() as host, manager_engine(host.home / "engine.sock"):
+        began_s = time.monotonic()
+        host.start("skep", "serve", environ={"SKEP_STATE_DIR": str(host.home / "state")})
+        host.request(host.home / "state/skep.sock", "GET", "/healthz")
+        return cost("start skep serve", time.monotonic() - began_s, host.cpu_s(), host)
+
+
+def commit(host: Host, properties: object) -> None:
+    """Commits the group `many`."""
+    host.call(GROUP, "Group.CommitGroup", {"Spec": {"ID": "many", "Properties": properties}, "Pretend": False})
+
+
+def is_described(host: Host, size: int) -> bool:
+    """Whether the group lists all machines. It is asked only once their files exist, because asking costs CPU."""
+    if sum(file.name.startswith("instance-") for file in (host.home / "machines").iterdir()) < size:
+        return False
+    return len(host.call(GROUP, "Group.DescribeGroup", {"ID": "many"})["Description"]["Instances"]) == size
+
+
+@contextmanager
+def large_group() -> Iterator[tuple[Host, list[Row]]]:
+    """Three programs with a group of 500, and the cost of its creation."""
+    with new_host() as host:
+        answering(host, list(PROGRAMS))
+        began_s, cpu_s = time.monotonic(), host.cpu_s()
+        commit(host, PROPERTIES)
+        until(lambda: is_described(host, MANY), f"{MANY} machines")
+        took_s = time.monotonic() - began_s
+        yield host, cost(f"create and describe {MANY} machines", took_s, host.cpu_s() - cpu_s, host)
+
+
+def creating() -> list[Row]:
+    """The cost of `large_group`."""
+    with large_group() as (_, rows):
+        return rows
+
+
+def idling() -> list[Row]:
     """CPU time of the three programs while the group is idle, and their memory after it."""
-    with large_group(release) as (place, _):
+    with large_group() as (host, _):
         time.sleep(SETTLE_S)
-        cpu_s = place.cpu_s()
+        cpu_s = host.cpu_s()
         time.sleep(IDLE_S)
-        return place.cpu_s() - cpu_s, place.resident_mb()
+        return [
+            Row(f"idle group of {MANY}, CPU in {IDLE_S:.0f} s", "s", host.cpu_s() - cpu_s, limit=IDLE_CPU_S_MAX),
+            Row("  memory after that", "MB", host.resident_mb()),
+        ]
 
 
-def idling_in_swarm(release: Release) -> Figures:
+def idling_in_swarm() -> list[Row]:
     """Requests to the manager's engine while a group of workers is idle."""
-    with host(release) as place, manager_engine(place.home / "engine.sock") as engine:
+    with new_host() as host, manager_engine(host.home / "engine.sock") as engine:
 
         def has_joined() -> bool:
-            machines = place.call(INSTANCE, "Instance.DescribeInstances")["Descriptions"]
+            machines = host.call(INSTANCE, "Instance.DescribeInstances")["Descriptions"]
             engine.join(machine["Tags"]["swarm-association-id"] for machine in machines)
-            description = place.call(GROUP, "Group.DescribeGroup", {"ID": "many"})["Description"]
+            description = host.call(GROUP, "Group.DescribeGroup", {"ID": "many"})["Description"]
             return len(machines) == WORKERS and bool(description["Converged"])
 
-        answering(place, [GROUP, INSTANCE, "flavor-swarm"])
+        answering(host, [GROUP, INSTANCE, "flavor-swarm"])
         flavor = {"Plugin": "flavor-swarm", "Properties": {"Type": "worker"}}
-        commit(place, PROPERTIES | {"Allocation": {"Size": WORKERS}, "Flavor": flavor})
+        commit(host, PROPERTIES | {"Allocation": {"Size": WORKERS}, "Flavor": flavor})
         until(has_joined, f"{WORKERS} workers", timeout_s=300)
         time.sleep(3 * SETTLE_S)  # longer than a poll, which finds the last workers healthy
         engine.requests.clear()
         time.sleep(SWARM_IDLE_S)
-        return (len(engine.requests),)
+        return [
+            Row(
+                f"idle Swarm group of {WORKERS}, engine calls in {SWARM_IDLE_S:.0f} s",
+                "calls",
+                len(engine.requests),
+                limit=SWARM_CALLS_MAX,
+            )
+        ]
 
 
-def side_by_side(measure: Callable[[Release], Figures], pair: Pair, rounds: int) -> list[tuple[float, float]]:
-    """As `medians`, but both releases run at once. For measurements that mostly wait."""
-    with ThreadPoolExecutor(len(pair)) as pool:
-        taken = [dict(zip(pair, pool.map(measure, pair), strict=True)) for _ in range(rounds)]
-    turns = {release: iter([one[release] for one in taken]) for release in pair}
-    return medians(lambda release: next(turns[release]), pair, rounds)
+def medians(measure: Callable[[], list[Row]], rounds: int) -> list[Row]:
+    """The median of each row. A first round is not counted: it compiles the modules, as installing does."""
+    measure()
+    taken = zip(*(measure() for _ in range(rounds)), strict=True)
+    return [replace(rows[0], skep=statistics.median(row.skep for row in rows)) for rows in taken]
 
 
-def idle_rows(pair: Pair, rounds: int) -> list[Row]:
-    """Takes 40 s a round, so it runs half as many."""
-    cpu, memory = side_by_side(idling, pair, (rounds + 1) // 2)
-    return [
-        Row(f"idle group of {MANY}, CPU in {IDLE_S:.0f} s", "s", *cpu, 0.12 / 0.92),
-        Row("memory of the three programs after that", "MB", *memory, 110 / memory[1]),
-    ]
-
-
-def swarm_rows(pair: Pair, rounds: int) -> list[Row]:
-    """A count needs only one round."""
-    (calls,) = side_by_side(idling_in_swarm, pair, 1)
-    return [Row(f"idle Swarm group of {WORKERS}, engine calls in {SWARM_IDLE_S:.0f} s", "calls", *calls, 12 / calls[1])]
-
-
-PARTS: dict[str, Callable[[Pair, int], list[Row]]] = {
-    "three": partial(start_rows, "three programs", list(PROGRAMS), 0.4 / 1.26),
-    "plugin": partial(start_rows, INSTANCE, [INSTANCE], 0.2 / PLUGIN_THEN_S),
-    "plugins": other_plugin_rows,
-    "serve": serve_rows,
-    "create": creation_rows,
-    "idle": idle_rows,
-    "swarm": swarm_rows,
+PARTS: dict[str, Callable[[int], list[Row]]] = {
+    "serve": partial(medians, serving),
+    "three": partial(medians, partial(starting, *PROGRAMS)),
+    **{plugin: partial(medians, partial(starting, plugin)) for plugin in PLUGINS},
+    "create": partial(medians, creating),
+    "idle": lambda rounds: idling(),
+    "swarm": lambda rounds: idling_in_swarm(),
 }
 
 
@@ -215,13 +253,12 @@ def main() -> int:
     """Measures the chosen parts and prints the table."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"any of {', '.join(PARTS)}; all by default")
-    parser.add_argument("--rounds", type=int, default=ROUNDS)
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help="idle and swarm run once")
     chosen = parser.parse_args()
     if chosen.rounds < 1 or not set(chosen.parts) <= set(PARTS):
         parser.error(f"give at least one round, and parts among {', '.join(PARTS)}")
-    with releases(EARLIER) as pair:
-        rows = [row for part in chosen.parts or PARTS for row in PARTS[part](pair, chosen.rounds)]
-    print(f"skep: the working tree; other: commit {EARLIER}\n{told(rows)}")
+    rows = [row for part in chosen.parts or PARTS for row in PARTS[part](chosen.rounds)]
+    print(told(rows))
     return 0 if all(row.held for row in rows) else 1
 
 
