@@ -4,7 +4,7 @@ import os
 import random
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Literal
@@ -24,7 +24,6 @@ from skep.folders import home_or_root, plugins_folder
 from skep.http_client import UrlFetch
 from skep.infrakit.remote_plugins import PluginFolder
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, StaleTermError
 from skep.model.leadership import Host, LeaderView
 from skep.model.state import Limits

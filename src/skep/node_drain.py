@@ -7,10 +7,10 @@ services move first, at their own update pace (semantics.md N12, N14, N15).
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from random import Random
 
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, RejectedError, UnavailableError
 from skep.model.json import JsonObject

@@ -6,9 +6,9 @@ Every method may raise UnavailableError (no response or a temporary error; the o
 
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
+from dataclasses import dataclass
 from typing import Protocol, TypeGuard, TypeVar, runtime_checkable
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import (
     Compute,
     Container,

@@ -16,11 +16,10 @@ import tempfile
 import time
 from asyncio.subprocess import DEVNULL, Process
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TypeVar
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import SkepError
 from skep.ports import Fence, no_fence
 from skep.specs.endpoints import SshTarget, ssh_target

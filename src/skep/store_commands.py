@@ -5,7 +5,7 @@ import secrets
 import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -13,7 +13,6 @@ from skep.clock import BootClock
 from skep.controller.election import POLL_S, Election
 from skep.controller.term import Term, TermStore
 from skep.logs import configure
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.leadership import ON_ONE_HOST, Candidate, Home, Host
 from skep.model.nodes import GROUP_LABEL

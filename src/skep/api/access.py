@@ -8,6 +8,7 @@ because docker-machine's certificates have no roles.
 import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import cache
 from typing import Any, NamedTuple
@@ -17,7 +18,6 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from skep.api.errors import Problem, problem_response
 from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_on
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.specs.endpoints import loopback_address
 
 ORIGIN, FETCH_SITE = b"origin", b"sec-fetch-site"

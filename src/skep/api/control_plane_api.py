@@ -2,12 +2,11 @@
 
 import asyncio
 from collections.abc import Coroutine, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any, Literal, Protocol, TypeVar
 
 from fastapi import Request
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.model.exec import ExecRequest, ExecResult
 from skep.model.leadership import LeaderView

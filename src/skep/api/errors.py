@@ -2,6 +2,7 @@
 
 import secrets
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, cast
 
 from fastapi import FastAPI, Request
@@ -15,7 +16,6 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from skep.api.schemas import answer
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
     Fault,

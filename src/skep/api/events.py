@@ -1,6 +1,7 @@
 """The routes of events: a list, and a resumable stream of server-sent events."""
 
 from collections.abc import AsyncIterator, Iterator, Sequence
+from dataclasses import dataclass
 from typing import Annotated, Any
 
 import msgspec
@@ -10,7 +11,6 @@ from fastapi.responses import StreamingResponse
 from skep.api.control_plane_api import ControlPlaneApi, until_stop
 from skep.api.errors import COMMON_ERRORS, json_line
 from skep.api.schemas import ENCODED_AT_ONCE, answer, answers, json_array, json_parts
-from skep.model.dataclass import dataclass
 from skep.model.errors import SkepError
 from skep.model.state import Event
 

@@ -12,6 +12,7 @@ import ssl
 import string
 from collections.abc import Container
 from contextlib import suppress
+from dataclasses import dataclass
 from io import BytesIO
 from typing import Any
 from urllib.parse import quote
@@ -21,7 +22,6 @@ from starlette.types import Message, Receive, Scope, Send
 from yarl import URL
 
 from skep.api.access import LEADER_PATH, Credential, Role
-from skep.model.dataclass import dataclass
 
 CLIENT, ROLE, CREDENTIAL = "skep-client", "skep-role", "skep-credential"
 """The headers with the client's identity. The leader checks the credential too: this server may have lost the store."""

@@ -4,6 +4,7 @@ import asyncio
 import re
 import time
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 from urllib.parse import quote
@@ -26,7 +27,6 @@ from skep.api.routes import create_api
 from skep.api.server import ServerTimeouts
 from skep.api.web_server import WebServer
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import SkepError
 from skep.model.leadership import LeaderView
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from fastapi import APIRouter, Response
 from fastapi.responses import PlainTextResponse
@@ -16,7 +16,6 @@ from skep.api.control_plane_api import ControlPlaneApi, Info
 from skep.api.errors import COMMON_ERRORS, PLAIN_TEXT
 from skep.api.events import newest_event
 from skep.api.leadership import Leadership
-from skep.model.dataclass import dataclass
 from skep.model.leadership import LeaderView
 from skep.model.views import ClusterView, KeyView
 

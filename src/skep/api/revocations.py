@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from dataclasses import dataclass
 from urllib.parse import quote
 
 import msgspec
@@ -10,7 +11,6 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from skep.api.access import Credential
 from skep.api.errors import Problem, problem_response, unauthorized
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.ports import Store
 

@@ -3,6 +3,7 @@
 # Most routers are imported on first use, which shortens the server's start.
 # ruff: noqa: PLC0415
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
 
 from fastapi import APIRouter, Depends, FastAPI, Request, Response
@@ -21,7 +22,6 @@ from skep.api.listing import Listing, Texts, only, reference_body, reference_tex
 from skep.api.revocations import Revocations
 from skep.api.schemas import answer, json_array
 from skep.api.web_server import WebServer
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotReadyError, UnavailableError
 from skep.model.overview import ProblemView
 from skep.model.spec import Kind

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Literal
 
 from fastapi import APIRouter, Request
@@ -15,7 +16,6 @@ from skep.api.leadership import Leadership
 from skep.api.revocations import Revocations
 from skep.api.schemas import answer
 from skep.api.web_server import FLAG, WebServer
-from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError, SkepError, UnavailableError
 
 REFRESH_S = 2.0

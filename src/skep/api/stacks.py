@@ -6,7 +6,7 @@ import errno
 import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from fastapi import APIRouter, Header, Query, Request
@@ -18,7 +18,6 @@ from skep.api.control_plane_api import ControlPlaneApi, who
 from skep.api.errors import COMMON_ERRORS, problems
 from skep.api.logs import LOG_STREAM, Since, Tail, log_options, log_response
 from skep.api.schemas import Body, answer, answers
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, did_you_mean
 from skep.model.spec import Key, Kind, StackSpec
 from skep.model.stack import ResolveImage

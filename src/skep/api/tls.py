@@ -9,6 +9,7 @@ import time
 from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
@@ -23,7 +24,6 @@ from skep.api.server import LimitedProtocol, ServerTimeouts, listen_tcp, serve_o
 from skep.api.web_files import WebFiles
 from skep.files import Stamps, stamps, unreadable
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError
 from skep.specs.endpoints import https_origins, listen_address
 

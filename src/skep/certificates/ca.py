@@ -5,6 +5,7 @@ New keys are ECDSA P-256. An imported CA may use RSA, another curve, Ed25519 or 
 
 import ipaddress
 import re
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from enum import Enum
 from typing import Final, TypeVar
@@ -16,7 +17,6 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import pkcs12
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, RefusedError
 
 DAY_S: Final = 86_400

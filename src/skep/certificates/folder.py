@@ -13,7 +13,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -42,7 +42,6 @@ from skep.certificates.ca import (
     sign,
 )
 from skep.files import lock_folder, owner
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError, SkepError, did_you_mean
 
 # --- Reading and writing files

@@ -8,6 +8,7 @@ another object uses.
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 from skep.controller.clusters import ClusterRegistry, Topology
 from skep.controller.engines import StaticClusters
@@ -15,7 +16,6 @@ from skep.controller.machine_identity import GROUP_TAG
 from skep.controller.machine_reach import MachineReach
 from skep.controller.repository import SpecCatalog
 from skep.controller.workload_index import name_term, port_terms
-from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind
 from skep.model.errors import (
     Fault,

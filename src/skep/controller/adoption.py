@@ -7,14 +7,13 @@ adoptions are kept in the store for as long as the workload or its freed spec (W
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from itertools import count
 from weakref import WeakValueDictionary
 
 from skep.controller.container_inventory import Found, Listing
 from skep.controller.engine_listings import LISTING_S
 from skep.controller.ownership import OwnerProbes
-from skep.model.dataclass import dataclass
 from skep.model.engine import Container
 from skep.model.errors import NotReadyError, RejectedError, SkepError
 from skep.model.plan import ActionKind

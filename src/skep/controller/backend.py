@@ -1,9 +1,9 @@
 """The interface between the reconciler and its backends: machine groups and workloads."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
-from skep.model.dataclass import dataclass
 from skep.model.spec import Key
 from skep.model.state import Desired, Record
 from skep.ports import Actuator

@@ -9,7 +9,7 @@ its own does not get a second copy of everything.
 import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from math import inf
 
@@ -17,7 +17,6 @@ from skep.controller import rounds
 from skep.controller.engines import StaticClusters
 from skep.controller.machine_identity import REPLACE_TAG, fingerprint, made_of, replace_sha
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo
 from skep.model.errors import (
     ConflictError,

@@ -6,7 +6,7 @@ for the reconciler to carry the change out.
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -22,7 +22,6 @@ from skep.controller.revisions import attribution, begin, changes, fields, revis
 from skep.controller.stacks.history import retried, rotated_objects
 from skep.controller.volume_checks import DataRequest, VolumeChecks, with_notes
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, Fault, InvalidError, RefusedError
 from skep.model.spec import Allocation, GroupSpec, Key, Kind, Spec, StackSpec, WorkloadSpec
 from skep.model.state import Deploy, Record, Revision, Role

@@ -7,7 +7,7 @@ workload's name are listed too.
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from skep.controller import rounds
@@ -15,7 +15,6 @@ from skep.controller.engine_choices import EngineChoices
 from skep.controller.engine_listings import NO_LISTING, EngineListings, PatientCalls, WholeListing
 from skep.controller.engines import PROBES_MIN, Brake, Silence, StaticClusters, judge
 from skep.controller.kept_volumes import KeptVolumes
-from skep.model.dataclass import dataclass
 from skep.model.engine import KILLED_CODE, ClusterSnapshot, Container
 from skep.model.errors import UnavailableError
 from skep.model.state import Life

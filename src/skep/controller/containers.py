@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 from skep.controller.adoption import Adopter, Adoptions, Choice, left_alone, place_of
 from skep.controller.container_inventory import ContainerInventory, Found, Listing
@@ -10,7 +10,6 @@ from skep.controller.engines import StaticClusters
 from skep.controller.ownership import OwnerProbe, keeper_of, kept_name
 from skep.logs import log
 from skep.model import placeholders
-from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container
 from skep.model.errors import (
     BugError,

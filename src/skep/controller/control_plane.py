@@ -11,7 +11,7 @@ refer to docs/reference/semantics.md.
 import asyncio
 import random
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from skep.controller.admission import ClusterKinds, ConflictCheck, SafetyCheck, Validator
@@ -64,7 +64,6 @@ from skep.controller.volume_pins import Pins
 from skep.controller.volumes import Volumes
 from skep.controller.worker import KeyReconciler, LazyReconciler, WorkerPool
 from skep.controller.workloads import WorkloadBackend
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotReadyError, RefusedError, UnavailableError
 from skep.model.exec import ExecRequest, ExecResult
 from skep.model.leadership import Host

@@ -5,7 +5,7 @@ removal asks the Swarm and the store again.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from random import Random
 
 from skep.controller.backend import Backend, Resolved
@@ -13,7 +13,6 @@ from skep.controller.clusters import ClusterRegistry
 from skep.controller.volume_pins import Pins
 from skep.controller.workloads import NowhereActuator
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotReadyError, RejectedError, SkepError
 from skep.model.nodes import Availability, drain_of
 from skep.model.plan import HostChange

@@ -5,7 +5,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from skep.controller.admission import ReadRecord
@@ -15,7 +15,6 @@ from skep.controller.repository import SpecCatalog
 from skep.controller.revisions import as_begun, complete_generations, fields, revision_to
 from skep.controller.stacks.history import retried, rollback_target
 from skep.controller.volume_checks import with_notes
-from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError, SkepError
 from skep.model.spec import Key, Kind, Spec
 from skep.model.views import ApplyOptions, DryRun, KeyView, PlanView, ServicePlanView, StackPlanView, StackTotalsView

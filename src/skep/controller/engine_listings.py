@@ -2,11 +2,11 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 
 from skep.controller import rounds
 from skep.controller.engines import PATIENCE_S, StaticClusters
-from skep.model.dataclass import dataclass
 from skep.model.engine import Container
 from skep.model.errors import SkepError
 from skep.planner.service_spec import STATE_LABEL

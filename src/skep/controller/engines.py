@@ -7,14 +7,13 @@ proves that an engine is reachable.
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from math import inf
 from urllib.parse import urlsplit
 
 from skep.controller.container_locations import ContainerLocations
 from skep.controller.turnstile import Turnstile
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, EngineInfo, EngineState, StaticCluster
 from skep.model.errors import NotFoundError, SkepError
 from skep.model.state import FEW_ENGINES

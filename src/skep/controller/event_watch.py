@@ -6,11 +6,11 @@ Events only reduce latency. The resync finds every change without them.
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.engines import StaticClusters
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, EngineEvent
 from skep.model.errors import SkepError, UnavailableError
 from skep.model.spec import Key, Kind

@@ -4,6 +4,7 @@ If a drain stops a task that an update has just created, the Swarm counts a fail
 """
 
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass
 from typing import Protocol
 
 from skep.controller.clusters import Topology
@@ -11,7 +12,6 @@ from skep.controller.group_images import GroupImages, lists
 from skep.controller.image_digests import has_tag_moved
 from skep.controller.reconciler import LastReconcile
 from skep.controller.revisions import revision_at, sized_like
-from skep.model.dataclass import dataclass
 from skep.model.images import same_image
 from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.plan import ActionKind, NoteKind

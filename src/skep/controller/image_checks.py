@@ -2,10 +2,9 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError
 from skep.model.lookups import Unresolved
 from skep.model.spec import Key, WorkloadSpec

@@ -5,9 +5,8 @@ result. A crash or a stale listing therefore causes no duplicates (W13-W17).
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import NoImageError, NotReadyError, RejectedError, SpecRefusedError, UnavailableError, shortened
 from skep.model.plan import REMOVALS, Action, ActionKind
 from skep.model.state import (

@@ -4,7 +4,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 
@@ -18,7 +18,6 @@ from skep.controller.machine_reach import MachineReach
 from skep.controller.revisions import apply_pause, as_settled
 from skep.controller.workloads import NowhereActuator
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceDescription, InstanceSpec, MemberHealth

@@ -7,12 +7,11 @@ logs in over SSH.
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 from skep.controller import machine_login
 from skep.controller.clusters import Place
 from skep.controller.machine_identity import REQUEST_TAG
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.machine import ADDRESS_TAG, LOGIN_TAG, InstanceDescription, InstanceSpec
 from skep.model.nodes import MachineNode

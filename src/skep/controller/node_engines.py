@@ -6,7 +6,7 @@ engine.
 
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.containers import ContainerActuator
@@ -18,7 +18,6 @@ from skep.controller.replica_views import names_of
 from skep.controller.repository import SpecCatalog
 from skep.controller.service_status import error_of
 from skep.controller.services import ServiceActuator
-from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Node, Task
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, UnavailableError
 from skep.model.nodes import address_of

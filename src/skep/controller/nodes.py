@@ -2,13 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from skep.controller.clusters import NO_SWARM, ClusterRegistry, unplaced
 from skep.controller.drain_queue import DrainQueue
 from skep.controller.engines import StaticClusters
 from skep.controller.group_readiness import KeyState
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 from skep.model.errors import NotFoundError, RefusedError, SkepError, UnavailableError
 from skep.model.nodes import Drain, address_of, availability_of, drain_of

@@ -7,10 +7,9 @@ network stays, the members are orphans and are adopted without a restart. An idl
 
 import re
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import Service
 from skep.model.errors import ConflictError, NotReadyError, SkepError
 from skep.model.json import JsonObject

@@ -2,10 +2,10 @@
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from skep.controller.clusters import ClusterRegistry
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import EngineInfo
 from skep.model.errors import NotFoundError, NotReadyError, RefusedError, SkepError, did_you_mean
 from skep.model.state import ClusterManager

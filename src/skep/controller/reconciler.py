@@ -15,7 +15,7 @@ import random
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Literal
 from weakref import WeakValueDictionary
 
@@ -28,7 +28,6 @@ from skep.controller.outside_texts import hidden_in, observe
 from skep.controller.repository import Author, EventLog, RecordRepository, SpecCatalog, at_rest, next_document
 from skep.controller.revisions import as_settled, begin, is_automatic, settled_spec, with_complete, with_failed
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, ConflictError, SkepError, StaleTermError, UnavailableError
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Key, Kind, WorkloadSpec

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from urllib.parse import urlsplit
 
 from skep.controller.container_inventory import Found
@@ -10,7 +10,6 @@ from skep.controller.containers import ContainerActuator
 from skep.controller.reconciler import LastReconcile
 from skep.controller.service_status import ENDED, FAILED, STOPPED, error_of, has_restart_limit
 from skep.controller.services import ServiceActuator, Workload
-from skep.model.dataclass import dataclass
 from skep.model.engine import EXITED_STATES, LIVE, ClusterKind, ClusterSnapshot, Node, Task
 from skep.model.errors import SkepError
 from skep.model.images import unaliased

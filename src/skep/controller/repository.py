@@ -9,7 +9,7 @@ from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import TypeVar
 from weakref import WeakValueDictionary
@@ -22,7 +22,6 @@ from skep.controller.outside_texts import hidden_in
 from skep.controller.revisions import attribution, kept
 from skep.controller.workload_index import WorkloadIndex
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
     NotFoundError,

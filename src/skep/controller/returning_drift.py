@@ -1,10 +1,9 @@
 """Notices drift that keeps returning after its repair. Another tool probably owns the field."""
 
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from skep.controller.revisions import is_secret
-from skep.model.dataclass import dataclass
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.views import FieldView
 

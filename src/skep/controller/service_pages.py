@@ -1,9 +1,9 @@
 """Lists a workload's service and tasks. In a round, two calls serve a whole page of workloads (`rounds.py`)."""
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
 from skep.controller import rounds
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node, Service, Task
 from skep.model.errors import SkepError, UnavailableError
 from skep.planner.service_spec import canary_name

@@ -4,10 +4,9 @@ import math
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import takewhile
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import EXITED_STATES, LIVE, Node, Service, Task
 from skep.model.plan import NoteKind
 from skep.model.service_drain import is_halted

@@ -3,7 +3,7 @@
 import contextlib
 import random
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import takewhile
 from typing import Any, TypeVar
@@ -28,7 +28,6 @@ from skep.controller.revisions import (
 from skep.controller.service_status import TaskCounts, kind_of
 from skep.controller.service_undo import SERVED_LABEL
 from skep.controller.volume_pins import Pins, VolumeUser
-from skep.model.dataclass import dataclass
 from skep.model.engine import Service, Task, hosts_for
 from skep.model.errors import (
     BugError,

@@ -6,7 +6,7 @@ file's `update_config`.
 
 import random
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
 
@@ -30,7 +30,6 @@ from skep.controller.services import (
 )
 from skep.controller.stacks.history import stack_of
 from skep.controller.stacks.removals import UNDECIDED, StackRemovals
-from skep.model.dataclass import dataclass
 from skep.model.engine import PinnedImage, Service
 from skep.model.errors import NotReadyError
 from skep.model.images import is_of_tag, same_image

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from skep.controller.clusters import ClusterRegistry, Topology
@@ -12,7 +12,6 @@ from skep.controller.stacks.workloads import wanted_workloads
 from skep.controller.volume_pins import Pins
 from skep.controller.workload_index import stack_term
 from skep.controller.workloads import CONTAINERS
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, NotFoundError, NotReadyError, UnavailableError
 from skep.model.spec import Key, Kind, WorkloadSpec
 from skep.model.views import ChangeView, PlanView, StackPlanView

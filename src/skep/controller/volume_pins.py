@@ -4,13 +4,12 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 from skep.controller import service_pages
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.repository import EventLog, SpecCatalog
 from skep.controller.stacks.workloads import wanted_workloads
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node, Volume
 from skep.model.errors import ConflictError, NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import JsonObject

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, closing
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import TypeVar, get_origin
 from urllib.parse import urlencode, urlsplit
@@ -20,7 +20,6 @@ from skep.docker.raw_stream import RawStream
 from skep.docker.registry_auth import Credentials, credentials
 from skep.docker.routes import TLS_PORT, Access, Route, check_endpoint, open_route
 from skep.http_client import KIB, MIB, TooLongError, read_start, read_within
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, RejectedError, SkepError, UnavailableError, shortened
 from skep.model.json import JsonObject
 

@@ -8,10 +8,10 @@ import shutil
 import subprocess
 import tarfile
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import NoImageError, NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.images import normal
 from skep.ports import Engine

@@ -8,11 +8,10 @@ import json
 import os
 from asyncio.subprocess import DEVNULL, PIPE
 from collections.abc import Callable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from skep.model.dataclass import dataclass
 from skep.ports import Clock
 
 DOCKER_HUB = "https://index.docker.io/v1/"

@@ -9,7 +9,7 @@ import os
 import socket
 import ssl
 from collections.abc import Iterator, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
@@ -24,7 +24,6 @@ from skep.docker.raw_stream import RawStream, TlsStream
 from skep.docker.tls import RenewingContext, hung_up_fault, tls_context, tls_fault
 from skep.docker.tunnels import SCHEME as EXEC
 from skep.docker.tunnels import ExecConnector, SshConnector, TunnelConnector, split_exec_endpoint
-from skep.model.dataclass import dataclass
 from skep.model.engine import EngineInfo, TlsFiles
 from skep.model.errors import Fault, InvalidError, NotFoundError, RefusedError
 from skep.ports import Engine, Fence, no_fence

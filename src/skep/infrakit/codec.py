@@ -4,10 +4,10 @@ Encoders write every field. Decoders follow Go's rules and raise GoTypeError, in
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 import msgspec
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import shortened
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, CommittedGroup, GroupDescription, InstanceDescription, InstanceSpec

@@ -8,13 +8,12 @@ or process (infrakit-compat.md 3.9).
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
 from skep.infrakit.group_size import allocation_of, check_size, resized
 from skep.infrakit.ports import GroupDocument, GroupPlugin, GroupStore, Leadership, LeaderStatus, StoredGroup
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import (
     BugError,
     InvalidError,

@@ -1,11 +1,10 @@
 """The interfaces and stored types of InfraKit's group plugin and manager (infrakit-compat.md 3.9)."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from types import MappingProxyType
 from typing import Protocol
 
-from skep.model.dataclass import dataclass
 from skep.model.json import RawJson
 from skep.model.machine import CommittedGroup, GroupDescription
 

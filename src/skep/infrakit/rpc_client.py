@@ -6,13 +6,13 @@ Plugins share no lock, so a hanging plugin blocks only its own callers.
 import asyncio
 import itertools
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import TypeVar
 
 from skep.http_client import KIB, MIB
 from skep.infrakit import rpc_messages
 from skep.infrakit.codec import RpcError, decode_answer, encode_request
 from skep.infrakit.plugin_connections import Address, Connections
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.model.json import RawJson
 from skep.ports import Fence, no_fence

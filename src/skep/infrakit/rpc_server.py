@@ -7,6 +7,7 @@ tokens (G21).
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from skep.infrakit import rpc_messages
@@ -16,7 +17,6 @@ from skep.infrakit.ports import GroupPlugin
 from skep.infrakit.rpc_info import api_info
 from skep.infrakit.rpc_messages import Interface, hello_result, implements_result, read_nothing, types_result
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, Fault, InvalidError, SkepError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import CommittedGroup, InstanceDescription, InstanceSpec

@@ -1,10 +1,9 @@
 """Docker Engine objects, clusters and platforms. Field names follow the Engine API."""
 
 from collections.abc import Collection, Iterator, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 
-from skep.model.dataclass import dataclass
 from skep.model.json import JsonObject
 from skep.model.lookups import Unresolved
 

@@ -1,8 +1,7 @@
 """Error types, distinguished by how the caller should react."""
 
 from collections.abc import Iterable
-
-from skep.model.dataclass import dataclass
+from dataclasses import dataclass
 
 TEXT_MAX = 4000
 """Longest external error text shown, in characters. Normal errors of engines, registries and plugins are shorter."""

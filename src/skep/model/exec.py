@@ -1,8 +1,6 @@
 """A command that runs in an existing container, and its result."""
 
-from dataclasses import field
-
-from skep.model.dataclass import dataclass
+from dataclasses import dataclass, field
 
 STDOUT, STDERR = 1, 2
 

@@ -1,8 +1,8 @@
 """Hosts: machines that people own, and that skep only brings into a Swarm and out of it."""
 
+from dataclasses import dataclass
 from enum import StrEnum
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import EngineInfo
 from skep.model.state import Role
 

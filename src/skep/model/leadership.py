@@ -1,8 +1,7 @@
 """The lease that lets one of several servers act, and the view of it that clients get."""
 
+from dataclasses import dataclass
 from typing import Literal
-
-from skep.model.dataclass import dataclass
 
 LIVES_ELSEWHERE = "lives on server"
 """Part of every hold that is due to a group on another server's host."""

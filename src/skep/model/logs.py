@@ -1,9 +1,8 @@
 """The output of containers, and requests for it."""
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
-
-from skep.model.dataclass import dataclass
 
 SECOND_NS = 10**9
 

@@ -1,8 +1,8 @@
 """The ways in which the lookup of an image's tag in its registry fails."""
 
+from dataclasses import dataclass
 from enum import StrEnum
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import SkepError
 
 

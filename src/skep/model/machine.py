@@ -1,11 +1,10 @@
 """The InfraKit objects that group, instance and flavor plugins exchange (infrakit-compat.md 2.4)."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from types import MappingProxyType
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 from skep.model.json import NULL, RawJson
 from skep.model.nodes import MachineNode, summary_of

@@ -5,10 +5,9 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 from skep.model.volumes import volumes_on
 

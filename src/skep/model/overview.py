@@ -4,9 +4,8 @@ Times are wall times, or 0 if unknown. Items hold no ages, so they do not change
 OpenAPI descriptions, so they use the JSON field names.
 """
 
+from dataclasses import dataclass
 from enum import StrEnum
-
-from skep.model.dataclass import dataclass
 
 
 class Attention(StrEnum):

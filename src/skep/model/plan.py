@@ -1,8 +1,8 @@
 """Plans, actions and notes. Dry runs, execution and messages all use the same plan."""
 
+from dataclasses import dataclass
 from enum import StrEnum
 
-from skep.model.dataclass import dataclass
 from skep.model.spec import Key
 
 

@@ -12,9 +12,8 @@ The rules follow SwarmKit's IsTaskDirty. The registry login is part of a task's 
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Service, Task
 from skep.model.json import Json, JsonObject, object_at, value_at
 from skep.model.service_drain import is_updating, nodes_left

@@ -1,10 +1,9 @@
 """Parsed specs of groups, workloads and stacks, with defaults filled in."""
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.dataclass import dataclass
 from skep.model.json import NULL, RawJson
 from skep.model.stack import LeftField, ResolveImage, StackContents, StackOrigin
 

@@ -1,9 +1,8 @@
 """The parts of a stack. Each holds the Engine API body that `docker stack deploy` would send for it."""
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Literal
 
-from skep.model.dataclass import dataclass
 from skep.model.json import JsonObject
 
 NAMESPACE_LABEL = "com.docker.stack.namespace"

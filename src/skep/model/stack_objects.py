@@ -1,10 +1,9 @@
 """The networks, configs and secrets of stacks, as they exist on a cluster."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Literal
 
-from skep.model.dataclass import dataclass
 from skep.model.json import JsonObject
 
 DataKind = Literal["config", "secret"]

@@ -4,11 +4,11 @@ Records are stored under their field names, so renaming a field breaks existing 
 """
 
 import math
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import cached_property
 from typing import Literal
 
-from skep.model.dataclass import dataclass
 from skep.model.images import unaliased
 from skep.model.lookups import Unresolved
 from skep.model.nodes import MachineNode

@@ -4,10 +4,9 @@ The docstrings of the `…View` classes become OpenAPI descriptions, so they use
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Literal
 
-from skep.model.dataclass import dataclass
 from skep.model.spec import Kind
 from skep.model.state import Condition
 

@@ -1,6 +1,7 @@
 """What the API says about volumes."""
 
-from skep.model.dataclass import dataclass
+from dataclasses import dataclass
+
 from skep.model.views import KeyView
 from skep.model.volumes import VolumeSite, VolumeState
 

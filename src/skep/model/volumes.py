@@ -6,11 +6,10 @@ skep's state, and no revision names a node. Like a drain's, the constraint is no
 
 import re
 from collections.abc import Collection, Iterable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Literal
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import Mount, WorkloadSpec

@@ -9,8 +9,8 @@ import posixpath
 import re
 import zlib
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Container, Volume
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 

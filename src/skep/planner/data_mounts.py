@@ -7,8 +7,8 @@ engine knows the file's path, so a rendered mount has a reference as its source 
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 
-from skep.model.dataclass import dataclass
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.spec import FileRef, WorkloadSpec
 from skep.model.stack_objects import DataKind

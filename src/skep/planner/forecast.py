@@ -4,11 +4,10 @@ The forecast decides nothing. Actions already in flight are described by their l
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice
 
-from skep.model.dataclass import dataclass
 from skep.model.plan import ActionKind, NoteKind, Plan
 from skep.model.state import EVERYTHING, Desired, Entry, Failure, Health, Ledger, Life, Member, Observed
 from skep.planner import members

@@ -1,8 +1,7 @@
 """Restarts stopped members, replaces unhealthy ones, and tracks how long each has been unhealthy (semantics.md 4.6)."""
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from skep.model.dataclass import dataclass
 from skep.model.plan import Action, ActionKind, NoteKind, Reason
 from skep.model.spec import Key
 from skep.model.state import EVERYTHING, HEALTH, Desired, Health, Life, Member, Observed, Role

@@ -5,10 +5,9 @@ A host is never started, replaced or destroyed. It joins or leaves its Swarm, an
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node, Service
 from skep.model.hosts import HostFacts, HostRecord, HostSpec, Install
 from skep.model.json import list_at

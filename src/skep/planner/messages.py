@@ -2,9 +2,9 @@
 
 import json
 from collections.abc import Iterator
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
-from skep.model.dataclass import dataclass
 from skep.model.nodes import is_node_label
 from skep.model.plan import Action, ActionKind, HostChange, Note, NoteKind, Plan, Reason
 from skep.model.spec import Kind, WorkloadSpec

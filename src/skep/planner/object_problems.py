@@ -7,9 +7,8 @@ report.
 
 import math
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from skep.model.dataclass import dataclass
 from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ProblemView
 from skep.model.plan import Note

@@ -5,9 +5,8 @@ replicas there, and its group's repair.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from skep.model.dataclass import dataclass
 from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.nodes import Drain
 from skep.model.overview import Attention, ClusterSummary, NodeState, NodeSummary, ProblemView

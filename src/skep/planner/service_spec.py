@@ -5,13 +5,12 @@ import hashlib
 import json
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from enum import IntEnum
 from operator import itemgetter
 
 from skep.model import placeholders
 from skep.model.addresses import normal_address
-from skep.model.dataclass import dataclass
 from skep.model.engine import ARCHITECTURES, architecture
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.spec import (

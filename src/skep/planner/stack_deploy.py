@@ -6,10 +6,9 @@ workloads then roll out and heal by themselves.
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from skep.model.dataclass import dataclass
 from skep.model.stack import Dependency
 from skep.model.state import Condition, ConditionType
 from skep.model.views import KeyView, ObjectPlanView

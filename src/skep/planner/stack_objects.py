@@ -8,11 +8,10 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
 
 from skep.model.addresses import normal_address
-from skep.model.dataclass import dataclass
 from skep.model.json import Json, JsonObject, list_at, object_at, value_at
 from skep.model.spec import Spec, StackSpec
 from skep.model.stack import NAMESPACE_LABEL, StackContents, StackData, StackService

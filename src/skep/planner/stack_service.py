@@ -6,10 +6,9 @@ meaning, and the parts of a live spec that mean the same as the stack file are s
 
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from skep.model.addresses import normal_address
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node, PinnedImage, Service
 from skep.model.errors import BugError
 from skep.model.images import is_of_tag, unaliased

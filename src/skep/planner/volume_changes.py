@@ -1,9 +1,8 @@
 """Plans `skep volume pin` and `skep volume rm`. `controller/volumes.py` carries the plans out."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node, Service
 from skep.model.errors import RefusedError, UnavailableError
 from skep.model.json import JsonObject, list_at

@@ -2,8 +2,8 @@
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Service, Task
 from skep.model.images import repository
 from skep.model.json import list_at, object_at, value_at

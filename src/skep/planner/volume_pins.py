@@ -1,9 +1,8 @@
 """Decides where a volume is pinned, which constraints a service gets, and what its status says about its data."""
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Node, Service, Task
 from skep.model.errors import NotReadyError
 from skep.model.json import JsonObject, number_at, object_at

@@ -1,8 +1,8 @@
 """Compares the `driver` and `driver_opts` of a stack's volumes with those of existing ones, which never change."""
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Volume
 from skep.model.json import JsonObject, list_at, object_at, value_at
 from skep.model.spec import Pairs

@@ -4,9 +4,8 @@ The Swarm overrules the store: a node's label comes first, then the stored pin, 
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Node, Service, Task
 from skep.model.nodes import address_of
 from skep.model.volumes import Pin, VolumeSite, VolumeState, is_closed, is_single, local_volumes, pins_of, volumes_on

@@ -13,14 +13,13 @@ import struct
 import time
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import msgspec
 
 from skep.files import write_atomically
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, RejectedError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import Attachment, InstanceDescription, InstanceSpec

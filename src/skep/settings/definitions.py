@@ -1,10 +1,10 @@
 """The table of settings. The flags of `skep serve` and docs/settings.md are generated from it."""
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import StaticCluster, TlsFiles
 from skep.settings.store import StoreLocation
 

@@ -3,10 +3,10 @@
 import os
 import re
 from collections.abc import Iterable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import StaticCluster
 from skep.specs.endpoints import listen_address
 

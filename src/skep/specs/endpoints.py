@@ -1,10 +1,9 @@
 """Parses engine endpoints (`tcp://10.0.0.1:2376`, `ssh://ann@build`) and listen addresses."""
 
 import re
+from dataclasses import dataclass
 from ipaddress import ip_address
 from urllib.parse import SplitResult, quote, unquote, urlsplit
-
-from skep.model.dataclass import dataclass
 
 _PASSWORD = re.compile(r"(//[^/:@,]*):[^,]*@")
 

@@ -7,11 +7,10 @@ import json
 import re
 from bisect import bisect_left
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NewType
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault
 from skep.model.json import Json, RawJson
 from skep.user_text import NO_BREAK_SPACES, REPLACE_SPACE

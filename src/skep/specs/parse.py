@@ -1,9 +1,8 @@
 """Parses JSON and YAML files into specs, and collects all errors before anything is applied."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, did_you_mean
 from skep.model.spec import Key, Kind, Spec
 from skep.specs.group import GroupDocument

@@ -4,9 +4,8 @@ import html
 import json
 import re
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from urllib.parse import unquote
-
-from skep.model.dataclass import dataclass
 
 READINGS_MAX = 64
 """Each layer of quoting multiplies the ways to read a text. The errors of engines have fewer than ten."""

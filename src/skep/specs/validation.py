@@ -11,14 +11,13 @@ import json
 import re
 import types
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
 from typing import Annotated, TypeVar, Union, get_args, get_origin
 
 from msgspec import Meta, structs
 
 from skep.durations import parse_duration
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError
 from skep.model.json import RawJson
 from skep.specs.json_reader import ROOT, Field, Lines, Node, Path, Shape, ends, raw, read_json, under, value

@@ -3,11 +3,11 @@
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
+from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
 import apsw
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.store.documents import CLOSED_PATH, HOMES_PATH, refuse_closed
 from skep.store.sqlite import BUSY_TIMEOUT_MS, MIGRATIONS, check_library, copy_database, migrate, put_in_place

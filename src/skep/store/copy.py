@@ -6,9 +6,9 @@ interrupted, servers accept at most one of the two.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass
 from itertools import islice
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RefusedError, UnavailableError
 from skep.ports import Store
 from skep.store.documents import CLOSED_PATH, SWARMS_PATH, Closed, decode, encode

@@ -6,13 +6,12 @@ The planner uses monotonic time. Its times are stored as wall time and converted
 import math
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import Any, TypeVar, get_type_hints
 
 import msgspec
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, InvalidError, RefusedError, SkepError
 from skep.model.hosts import HostRecord
 from skep.model.leadership import Home, Host

@@ -8,10 +8,10 @@ import ssl
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
+from dataclasses import dataclass
 
 import msgspec
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, RefusedError
 from skep.ports import Versioned
 from skep.store.etcd_gateway import WRITE_S, Gateway, Request, TooLargeError

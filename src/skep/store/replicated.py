@@ -9,12 +9,11 @@ import asyncio
 import secrets
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Generic, Protocol, TypeVar
 
 import msgspec
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.leadership import Candidate, Lease
 from skep.ports import Versioned

@@ -5,11 +5,10 @@ The manifest has the latest changes, and lists the segments with all older ones.
 """
 
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from hashlib import sha256
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, NotFoundError, RefusedError, UnavailableError
 from skep.model.stack_objects import ClusterObject
 from skep.ports import Engine, Versioned

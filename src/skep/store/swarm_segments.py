@@ -5,10 +5,10 @@ import secrets
 from base64 import b64decode
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, NotFoundError, SkepError
 from skep.model.json import JsonObject
 from skep.model.stack_objects import ClusterObject

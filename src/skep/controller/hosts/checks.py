@@ -6,11 +6,11 @@ A fault refuses only a host that is being added. For any other it is a warning, 
 import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 from skep.controller.clusters import unplaced
 from skep.controller.hosts.backend import HostGroups
 from skep.controller.hosts.group import LIST_S, HostGroup
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 from skep.model.errors import Fault, InvalidError, SkepError
 from skep.model.hosts import HostFacts, HostRecord, HostSpec

@@ -1,13 +1,13 @@
 """A group of hosts as its spec describes it, and the parts that its checks and actions share."""
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from random import Random
 
 from skep.controller.clusters import ClusterRegistry
 from skep.controller.hosts.logins import HostLogins
 from skep.controller.hosts.roster import Roster
 from skep.controller.repository import EventLog
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node
 from skep.model.errors import NotReadyError, UnavailableError
 from skep.model.hosts import HostRecord, HostSpec

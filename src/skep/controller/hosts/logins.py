@@ -3,8 +3,8 @@
 import asyncio
 import math
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import RejectedError, SkepError
 from skep.model.hosts import HostFacts
 from skep.ports import Clock, LendsHosts

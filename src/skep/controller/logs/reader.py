@@ -9,11 +9,11 @@ from collections import deque
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing, suppress
 from copy import copy
+from dataclasses import dataclass
 
 from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.cursor import Position
 from skep.controller.node_engines import Replica
-from skep.model.dataclass import dataclass
 from skep.model.engine import EXITED_STATES
 from skep.model.errors import NotFoundError, RejectedError, SkepError, UnavailableError
 from skep.model.logs import SECOND_NS, LogLine, LogOptions, LogSource

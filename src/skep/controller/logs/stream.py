@@ -4,14 +4,13 @@ import asyncio
 import heapq
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
 from skep.controller.logs.connections import LogConnections
 from skep.controller.logs.cursor import Position, cursor_key, decode_cursor, encode_cursor
 from skep.controller.logs.reader import BUFFER_BYTES, EXITED, REMOVED, LogReader, ReaderContext, size_of
 from skep.controller.node_engines import Replica, Replicas, task_replica
-from skep.model.dataclass import dataclass
 from skep.model.engine import Node, Task
 from skep.model.errors import NotFoundError, SkepError, UnavailableError
 from skep.model.logs import LogBatch, LogLine, LogOptions, LogSource, LogWarning

@@ -2,8 +2,8 @@
 
 import math
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 
-from skep.model.dataclass import dataclass
 from skep.model.leadership import LIVES_ELSEWHERE
 from skep.model.overview import Attention, ProblemView
 from skep.planner.object_problems import listing

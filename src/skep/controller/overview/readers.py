@@ -6,6 +6,7 @@ Requests never wait for a slow engine: they get the last reading. Reservations a
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 
 from skep.controller.clusters import ClusterRegistry
@@ -13,7 +14,6 @@ from skep.controller.engines import SILENT_MAX_PERCENT, StaticClusters
 from skep.controller.service_status import ENDED
 from skep.controller.workloads import CONTAINERS
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, NO_COMPUTE, ClusterKind, ClusterSnapshot, Compute, Container, Node
 from skep.model.errors import NotFoundError, NotReadyError, SkepError, UnavailableError
 from skep.model.json import object_at

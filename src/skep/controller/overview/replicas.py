@@ -1,7 +1,7 @@
 """Derives the replicas that should run, and their states, from a workload's tasks or containers."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import count, islice
 
 from skep.controller.containers import ContainerActuator
@@ -11,7 +11,6 @@ from skep.controller.reconciler import LastReconcile
 from skep.controller.replica_views import RESTART_DELAY_S, Now, outlook_of, tasks_by_replica
 from skep.controller.service_status import ENDED, error_of
 from skep.controller.services import ServiceActuator
-from skep.model.dataclass import dataclass
 from skep.model.engine import EXITED_STATES, LIVE, Task
 from skep.model.overview import (
     NodeState,

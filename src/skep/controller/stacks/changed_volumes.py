@@ -1,9 +1,9 @@
 """Finds the volumes that keep other settings than a stack's file has. The plan and the status both ask here."""
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 
 from skep.controller.stacks.history import stack_of
-from skep.model.dataclass import dataclass
 from skep.model.engine import Service
 from skep.model.spec import Pairs
 from skep.model.stack import StackContents

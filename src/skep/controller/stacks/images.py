@@ -2,14 +2,13 @@
 
 import asyncio
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from skep.controller.admission import ReadRecord
 from skep.controller.image_checks import resolve_fault
 from skep.controller.reconciler import Reconciler
 from skep.controller.stack_services import ClientLogins, RecentImages
 from skep.controller.stacks.survey import Survey
-from skep.model.dataclass import dataclass
 from skep.model.engine import PinnedImage
 from skep.model.errors import Fault, SkepError
 from skep.model.images import is_of_tag, repository

@@ -7,14 +7,13 @@ cluster is unreachable, the content waits in memory for the reconciler.
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from weakref import WeakValueDictionary
 
 from skep.controller.repository import EventLog, SpecCatalog
 from skep.controller.stacks.changed_volumes import ChangedVolumes, changed_volumes
 from skep.controller.stacks.object_drivers import ObjectDrivers
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import (
     ConflictError,
     NotFoundError,

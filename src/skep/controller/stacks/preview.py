@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain, islice
 
 from skep.controller.admission import ReadRecord
@@ -14,7 +14,6 @@ from skep.controller.revisions import fields, is_secret
 from skep.controller.stacks.images import StackImages
 from skep.controller.stacks.objects import contents_of
 from skep.controller.stacks.survey import Survey
-from skep.model.dataclass import dataclass
 from skep.model.engine import LIVE, Container, Node, PinnedImage, Service, Task
 from skep.model.errors import NotFoundError
 from skep.model.service_update import with_earlier_login

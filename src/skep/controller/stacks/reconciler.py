@@ -8,7 +8,7 @@ import asyncio
 import random
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from weakref import WeakValueDictionary
 
@@ -25,7 +25,6 @@ from skep.controller.stacks.rollbacks import restored
 from skep.controller.stacks.views import with_services
 from skep.controller.stacks.workloads import OwnedWorkloads, wanted_workloads, workload_key
 from skep.controller.views import key_view
-from skep.model.dataclass import dataclass
 from skep.model.errors import ConflictError, NotReadyError, RefusedError, SkepError, StaleTermError, UnavailableError
 from skep.model.spec import Key, WorkloadSpec
 from skep.model.state import Deploy, Record, ServiceImage

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from skep.controller.aside import aside
 from skep.controller.repository import SpecCatalog, require_generation, with_revision
@@ -19,7 +19,6 @@ from skep.controller.stacks.rollbacks import displaced, joining, restored
 from skep.controller.stacks.survey import Survey, Surveyor
 from skep.controller.stacks.workloads import OwnedWorkloads
 from skep.controller.workloads import CONTAINERS
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotReadyError, RefusedError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec
 from skep.model.state import Deploy, Revision

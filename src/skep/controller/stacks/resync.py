@@ -1,9 +1,9 @@
 """Lets all stacks of a cluster share one listing at a resync, so that an idle stack causes no call of its own."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from typing import TypeVar
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Service
 from skep.model.stack import NAMESPACE_LABEL, StackContents
 from skep.model.stack_objects import ClusterObject, ObjectRef

@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 from skep.controller.aside import aside
 from skep.controller.clusters import ClusterRegistry, Topology, unplaced
@@ -14,7 +14,6 @@ from skep.controller.stacks.objects import StackObjects, contents_of, take_inven
 from skep.controller.stacks.workloads import workloads_of
 from skep.controller.workloads import CONTAINERS
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.engine import ClusterKind, ClusterSnapshot, Container, Service
 from skep.model.errors import NotReadyError, RefusedError, SkepError, UnavailableError
 from skep.model.spec import Kind, Spec, StackSpec, WorkloadSpec

@@ -10,7 +10,7 @@ import math
 import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Annotated, Any, Literal, NoReturn
 from weakref import WeakValueDictionary
 
@@ -18,7 +18,6 @@ import msgspec
 from msgspec import Meta
 
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson
 from skep.model.machine import ADDRESS_TAG, InstanceDescription, InstanceSpec

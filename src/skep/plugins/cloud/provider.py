@@ -6,12 +6,11 @@ import inspect
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from types import SimpleNamespace
 from typing import Any, ClassVar
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, RejectedError
 from skep.model.state import Life
 

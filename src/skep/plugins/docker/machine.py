@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 from collections.abc import Mapping
+from dataclasses import dataclass
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Annotated
@@ -15,7 +16,6 @@ from msgspec import Meta
 
 from skep.files import draft_of, write_atomically
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, Fault, InvalidError, RejectedError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import InstanceSpec

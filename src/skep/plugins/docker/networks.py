@@ -4,9 +4,9 @@ import asyncio
 import hashlib
 import ipaddress
 from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import Network
 from skep.model.errors import ConflictError, Fault, RejectedError
 from skep.model.json import JsonObject

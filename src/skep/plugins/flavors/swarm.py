@@ -5,10 +5,9 @@ import json
 import secrets
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from random import Random
 
-from skep.model.dataclass import dataclass
 from skep.model.engine import JoinTokens, Node
 from skep.model.errors import NotReadyError, RejectedError, SkepError, UnavailableError
 from skep.model.json import RawJson

@@ -9,12 +9,11 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Annotated, Literal
 
 import msgspec
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, RejectedError
 from skep.model.json import RawJson
 from skep.model.nodes import NODE_LABELS

@@ -9,11 +9,11 @@ import stat
 import tempfile
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from skep.files import try_lock, write_atomically
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import RefusedError, UnavailableError
 from skep.plugins.terraform.resource import Machine, decoded, init_in
 from skep.ports import Clock

@@ -7,14 +7,13 @@ collide, applies do not loop forever, and logical IDs are read back (infrakit-co
 import asyncio
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from pathlib import Path
 
 import msgspec
 
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import BugError, Fault, InvalidError, RefusedError, RejectedError, SkepError, UnavailableError
 from skep.model.json import NULL, RawJson
 from skep.model.machine import ADDRESS_TAG, InstanceDescription, InstanceSpec

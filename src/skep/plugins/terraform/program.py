@@ -12,13 +12,12 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import BinaryIO
 
 import msgspec
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, UnavailableError
 from skep.plugins.idle_timeout import unless_idle
 from skep.plugins.terraform.folder import TerraformFolder

@@ -6,10 +6,10 @@ are also stored in a `//` comment, which Terraform ignores (infrakit-compat.md 5
 
 import base64
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 
 import msgspec
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import RejectedError
 from skep.model.machine import InstanceSpec
 from skep.plugins.cloud.tags import labelled, readable, unpacked

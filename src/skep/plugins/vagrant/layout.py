@@ -10,13 +10,13 @@ import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 
 import msgspec
 
 from skep.files import try_lock, write_atomically
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault, InvalidError, UnavailableError
 from skep.model.json import Json, RawJson
 from skep.plugins.file import compact_properties

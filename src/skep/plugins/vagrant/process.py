@@ -11,10 +11,10 @@ import shutil
 import signal
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from skep.logs import log
-from skep.model.dataclass import dataclass
 from skep.model.errors import NotFoundError, RejectedError, UnavailableError
 from skep.plugins.idle_timeout import unless_idle
 from skep.plugins.vagrant.layout import FULL, LOG, notes_folder

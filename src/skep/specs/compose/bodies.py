@@ -1,9 +1,8 @@
 """Conventions that all request bodies share: omitted empty fields, and the stack's names and label."""
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from skep.model.dataclass import dataclass
 from skep.model.json import Json
 from skep.model.stack import NAMESPACE_LABEL
 from skep.specs.compose.report import CHARACTERS, Place, Report

@@ -2,9 +2,8 @@
 
 import posixpath
 from collections.abc import Callable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from skep.model.dataclass import dataclass
 from skep.specs.compose.report import DATA_BYTES, FILES, Place, Report
 from skep.user_text import decode
 

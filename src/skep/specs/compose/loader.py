@@ -3,10 +3,9 @@
 import posixpath
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import reduce
 
-from skep.model.dataclass import dataclass
 from skep.specs.compose import sops
 from skep.specs.compose.env_files import differences, parse_dotenv
 from skep.specs.compose.host import STDIN, Files, Host, absolute

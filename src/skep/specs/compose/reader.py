@@ -5,10 +5,9 @@ import copy
 import hashlib
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
-from skep.model.dataclass import dataclass
 from skep.model.errors import Fault
 from skep.model.json import JsonObject
 from skep.model.stack import StackContents, StackData

@@ -1,8 +1,8 @@
 """Fills in a service's `environment` and `labels` from `env_file`, `label_file` and the project's variables."""
 
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 
-from skep.model.dataclass import dataclass
 from skep.specs.compose import sops
 from skep.specs.compose.env_files import Entry, differences, parse_dotenv, parse_literal
 from skep.specs.compose.host import Files

@@ -2,9 +2,9 @@
 
 import re
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
-from skep.model.dataclass import dataclass
 from skep.specs.compose.host import absolute
 from skep.specs.compose.report import CHARACTERS, VALUES, Place, Report
 from skep.specs.compose.scalars import go_spelling
